@@ -88,7 +88,7 @@ def membership(simulate: Simulator, sizes: list[str]) -> list[str]:
         declared dead, and come back.""",
         show_table(mistake_columns, mistakes),
         """A zero means that none was seen in the simulated time. With 95 % confidence, the whole cluster's rate is then
-        below three per that time.""",
+        below three false verdicts in that time.""",
     ]
 
 

@@ -217,7 +217,8 @@ def main() -> None:
             f"Five Kiln nodes and five memcached servers {limits}, and serve {CLIENTS} clients. {runs}",
             LEGEND,
             text,
-            "Uniform keys are not copied, so `sticky` and `any` clients pay for [forwarding](forwarding.md).",
+            """Uniform keys are not copied, so `sticky` and `any` clients pay for [forwarding](forwarding.md). The
+            target for depth 16 was set against an older memcached, which gained almost nothing from pipelining.""",
         ], verdicts)
     figures = [{"load": name, "depth": depth, "rates": best, "ratios": ratios(best)} for name, depth, best in rows]
     conclude("crowd", options, figures, verdicts)

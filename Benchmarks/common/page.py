@@ -14,8 +14,8 @@ PAGE_COLUMNS = 120
 def show_table(columns: Sequence[str], rows: Sequence[Sequence[object]]) -> str:
     """Prints an aligned table, and returns it as Markdown."""
     table(columns, rows)
-    lines = [columns, ["---"] + ["---:"] * (len(columns) - 1), *rows]
-    return "\n".join(f"| {' | '.join(map(str, line))} |" for line in lines)
+    head, *body = (f"| {' | '.join(map(str, line))} |" for line in [columns, *rows])
+    return "\n".join([head, "|---|" + "---:|" * (len(columns) - 1), *body])
 
 
 def formatted(block: str) -> str:

@@ -58,3 +58,26 @@ def test_a_failed_or_mislabelled_run_keeps_the_previous_result(tmp_path, program
     done = record(tmp_path, program, *words, **options)
     assert done.returncode != 0 and reason in done.stderr
     assert (tmp_path / "sample.md").read_text() == "previous"
+
+
+def test_a_script_writes_its_title_method_tables_and_targets(tmp_path):
+    program = f"""
+import sys
+sys.path.insert(0, {str(RECORD.parent)!r})
+from common.page import show_table, write_page
+from common.report import arguments_without_servers
+from common.targets import at_most, conclude
+options, verdicts = arguments_without_servers("").parse_args(), [at_most("ratio", 2.0, 1.7)]
+blocks = ["word\\n    " * 30, "", "- one\\n    item\\n    - another", show_table(["load", "us"], [["get", 7]])]
+write_page(options, "Title", blocks, verdicts)
+conclude("sample", options, {{}}, verdicts)
+"""
+    assert record(tmp_path, program).returncode == 1
+    page = (tmp_path / "sample.md").read_text()
+    assert page.startswith("# Title\n\n- **Commit:**")
+    assert page.split("\n\n")[-4:] == [
+        " ".join(["word"] * 24) + "\n" + " ".join(["word"] * 6),
+        "- one item\n- another",
+        "| load | us |\n|---|---:|\n| get | 7 |",
+        "| target | wanted | measured | |\n|---|---:|---:|---|\n| ratio | <= 1.7 | 2 | MISSED |\n",
+    ]
