@@ -54,15 +54,14 @@ extension ControlThread {
         guard let topology = instance.topology,
             let member = topology.members.first(where: { $0.name == name })
         else { return refuse(request, text(.noSuchMember)) }
-        if word == "own" { return ask(.steer(.unweigh(member.id)), request) }
-        guard let weight = Int(word), (0...Member.weightLimit).contains(weight) else {
-            return refuse(request, "weight: 0 through \(Member.weightLimit), or own")
+        guard let change = Self.weighing(member, word) else {
+            return refuse(request, Self.badWeight)
         }
-        let change = OperatorOverrides.Change.weigh(.init(member.id, weight))
+        guard case .weigh(let wanted) = change else { return ask(.steer(change), request) }
         guard leavesOwners(change, topology) else { return refuse(request, Self.lastOwner) }
         var members = topology.members
         for index in members.indices where members[index].id == member.id {
-            members[index].weight = weight
+            members[index].weight = wanted.weight
         }
         do throws(PlacementError) { _ = try HashRing(members, topology.ring) } catch {
             return refuse(request, "\(error)")
@@ -70,6 +69,14 @@ extension ControlThread {
         ask(.steer(change), request)
     }
 
+    /// Returns the change that a weight or `own` asks for; nil for any other word.
+    private static func weighing(_ member: Member, _ word: String) -> OperatorOverrides.Change? {
+        if word == "own" { return .unweigh(member.id) }
+        guard let weight = Int(word), (0...Member.weightLimit).contains(weight) else { return nil }
+        return .weigh(.init(member.id, weight))
+    }
+
+    private static let badWeight = "weight: 0 through \(Member.weightLimit), or own"
     private static let lastOwner = "somebody has to own the keys: no other member would"
 
     /// Returns true if any member would own keys after a change.
@@ -85,9 +92,18 @@ extension ControlThread {
     private func plan(_ words: ArraySlice<String>, _ request: ControlRequest) {
         var operatorOverrides = instance.state.operatorOverrides
         for word in words {
-            guard let topology = instance.topology, let change = change(word, topology) else {
-                return refuse(
-                    request, "rebalance plan: drain=NAME or weight=NAME:W, of members, are known")
+            guard let (name, weight) = Self.assumption(word) else {
+                return refuse(request, "rebalance plan takes drain=NAME and weight=NAME:W")
+            }
+            guard let topology = instance.topology,
+                let member = topology.members.first(where: { $0.name == name })
+            else { return refuse(request, text(.noSuchMember)) }
+            var change = OperatorOverrides.Change.drain(.init(member.id, bootID: member.bootID))
+            if let weight {
+                guard let weighing = Self.weighing(member, weight) else {
+                    return refuse(request, Self.badWeight)
+                }
+                change = weighing
             }
             guard leavesOwners(change, topology) else { return refuse(request, Self.lastOwner) }
             operatorOverrides = operatorOverrides.after(change)
@@ -95,17 +111,11 @@ extension ControlThread {
         replyWithPlan(for: operatorOverrides, request)
     }
 
-    private func change(_ word: String, _ topology: Topology) -> OperatorOverrides.Change? {
-        func member(_ name: Substring) -> Member? { topology.members.first { $0.name == name } }
-        if word.hasPrefix("drain=") {
-            return member(word.dropFirst(6)).map { .drain(.init($0.id, bootID: $0.bootID)) }
-        }
-        guard word.hasPrefix("weight="), let colon = word.lastIndex(of: ":"),
-            let weight = Int(word[word.index(after: colon)...]),
-            (0...Member.weightLimit).contains(weight),
-            let member = member(word[..<colon].dropFirst(7))
-        else { return nil }
-        return .weigh(.init(member.id, weight))
+    /// Splits `drain=NAME` or `weight=NAME:W`; the weight of a drain is nil.
+    private static func assumption(_ word: String) -> (name: Substring, weight: String?)? {
+        if word.hasPrefix("drain=") { return (word.dropFirst(6), nil) }
+        guard word.hasPrefix("weight="), let colon = word.lastIndex(of: ":") else { return nil }
+        return (word[..<colon].dropFirst(7), String(word[colon...].dropFirst()))
     }
 
     // MARK: Answers

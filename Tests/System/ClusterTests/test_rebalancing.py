@@ -116,6 +116,7 @@ def test_a_drained_node_owns_nothing_and_is_taken_back(three: Cluster) -> None:
 def test_a_weight_set_by_hand(three: Cluster) -> None:
     ask(three, "weight", "n2", "2")
     wait_until(lambda: shares(three)["n2"] > 0.47 and is_at_rest(three), "it has twice as much", 60)
+    assert ask(three, "weight", "n2", "own", "--dry-run")["remaining_share"] > 0.1
     ask(three, "weight", "n2", "own")
     wait_until(lambda: shares(three)["n2"] < 0.36 and is_at_rest(three), "it has its own weight", 60)
 
@@ -126,6 +127,9 @@ def test_a_weight_set_by_hand(three: Cluster) -> None:
         (["drain", "nobody"], "no member of that name"),
         (["weight", "n1", "101"], "0 through 100"),
         (["weight", "n1", "much"], "0 through 100"),
+        (["drain", "nobody", "--dry-run"], "no member of that name"),
+        (["weight", "nobody", "2", "--dry-run"], "no member of that name"),
+        (["weight", "n1", "101", "--dry-run"], "0 through 100"),
         (["rebalance", "plan", "--weight", "n1"], "weight=NAME:W"),
     ],
 )
