@@ -264,7 +264,8 @@ struct ServeSettings {
         } catch NodeError.outOfRange(let setting, _, let range) where !setting.contains("bytes") {
             // The unit follows the option's name, as in "-m (in MiB)".
             let unit = setting.split(separator: "(").last { $0.hasSuffix(")") }?.dropLast()
-            return "it must be a number from \(range.lowerBound) through \(range.upperBound)"
+            return "it must be a whole number from \(range.lowerBound) "
+                + "through \(range.upperBound)"
                 + (unit.map { ", \($0)" } ?? "")
         } catch {}
         return "it must be a number; \(option.summary)"

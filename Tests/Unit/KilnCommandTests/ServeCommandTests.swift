@@ -310,8 +310,8 @@ import Testing
     }
 
     @Test(arguments: [
-        ("-m 64x", "-m 64x: it must be a number from 1 through 4194304, in MiB"),
-        ("--threads=many", "-t many: it must be a number from 1 through 64"),
+        ("-m 64x", "-m 64x: it must be a whole number from 1 through 4194304, in MiB"),
+        ("--threads=many", "-t many: it must be a whole number from 1 through 64"),
         ("-v -I 1g", "-I 1g: it must be a size from 1k through 1024m"),
         ("-l a:b", "-l a:b: the port of a:b must be a number from 0 through 65535"),
         ("-o modern,ssl_min_version=0", "ssl_min_version must be 2 (TLS 1.2) or 3 (TLS 1.3)"),

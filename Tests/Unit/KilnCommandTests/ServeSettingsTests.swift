@@ -37,7 +37,7 @@ import TextFiles
 
     @Test(arguments: [
         ("port = 70000", "1: port = 70000: -p is 70000; it must be from 0 through 65535"),
-        ("\n\nthreads = x", "3: threads = x: it must be a number from 1 through 64"),
+        ("\n\nthreads = x", "3: threads = x: it must be a whole number from 1 through 64"),
         ("memory_limt = 1", "1: there is no option memory_limt; did you mean memory-limit?"),
         ("m = 1", "1: there is no option m; did you mean memory-limit?"),
         ("xyzzy = 1", "1: there is no option xyzzy; `kiln config print` lists all"),
@@ -47,7 +47,10 @@ import TextFiles
         ("redact-keys = perhaps", "1: redact-keys = perhaps: it must be true or false"),
         ("verbose = 4", "1: verbose = 4: it must be 0, 1, 2 or 3"),
         ("listen = a:b", "1: listen = a:b: the port of a:b must be a number"),
-        ("memory-limit = 64g", "1: memory-limit = 64g: it must be a number from 1 through 4194304"),
+        (
+            "memory-limit = 64g",
+            "1: memory-limit = 64g: it must be a whole number from 1 through 4194304"
+        ),
         ("zone = \"a", "1: zone: the closing quotation mark is missing"),
         ("port = 1\nport = 2", "2: port is already set on line 1"),
     ])
