@@ -57,7 +57,9 @@ struct ClusterRestart {
     /// Returns true in the heir if the cluster forgets its items, because its clients noticed the
     /// restart and may have dropped writes.
     static func areItemsForgotten(_ shared: NodeShared) -> Bool {
-        guard let cluster = shared.cluster, let topology = shared.topology else { return false }
+        guard let cluster = shared.cluster, cluster.restart.mayForget,
+            let topology = shared.topology
+        else { return false }
         let own = cluster.member
         let listed = topology.members.first { $0.id == own.id && $0.bootID == cluster.bootID }
         return listed?.restartedInPlace != true && AddressKeys(of: own, in: topology).areForgotten

@@ -22,7 +22,9 @@ extension ControlThread {
             disk?.add(.remember(identity))
         case .sendDatagram(let message, let address): sendDatagram(message, to: address)
         case .sendStream(let message, let address): sendStream(message, to: address)
-        case .install(let news): if let next = tables.add(news) { installOnLoops(next) }
+        case .install(let news):
+            cluster.restart.note(instance.afterOutageInForce)
+            if let next = tables.add(news) { installOnLoops(next) }
         case .leaseChanged(let lease): cluster.setLease(lease)
         case .suspicionChanged(let id, let isSuspect):
             for loop in 0..<node.loopCount { node.send(.suspect(id, isSuspect), loop: loop) }

@@ -48,6 +48,7 @@ package final class SharedRestart: Sendable {
     /// True if this process took its predecessor's place, rather than joining like a new node.
     private let isSuccessor = Atomic<Bool>(false)
     private let isArriving = Atomic<Bool>(false)
+    private let keepsItems = Atomic<Bool>(false)
 
     /// Carries out an effect of the control plane, and returns true if that has stopped for good.
     func carryOut(_ effect: OwnRestart.Effect, on node: any ControlledNode) -> Bool {
@@ -103,6 +104,16 @@ package final class SharedRestart: Sendable {
     func succeed(owing owed: [InheritedDelete]) {
         isSuccessor.store(true, ordering: .releasing)
         bequeath(owed)
+    }
+
+    /// Records the `--after-outage` that is in force when a routing table arrives.
+    func note(_ setting: AfterOutage) { keepsItems.store(setting == .keep, ordering: .releasing) }
+
+    /// False if the cluster is known to forget nothing, as it does while it has an older release.
+    ///
+    /// Only a cluster without older releases lets a process take its predecessor's place.
+    package var mayForget: Bool {
+        isSuccessor.load(ordering: .acquiring) || !keepsItems.load(ordering: .acquiring)
     }
 
     /// Calls `body` with the inherited deletes, which no other event loop then gets.

@@ -9,7 +9,7 @@ import pylibmc
 import pytest
 
 from blackbox.cluster import Cluster, run_kiln
-from blackbox.faults import await_removal
+from blackbox.faults import add, await_balance, await_removal
 from blackbox.pausing import pause, resume
 from blackbox.servers import Server
 from blackbox.waiting import wait_until
@@ -192,6 +192,21 @@ def test_an_upgraded_cluster_keeps_its_items_until_it_is_switched(monkeypatch):
             assert setting(cluster.nodes[1]) == ("keep", "keep")
         wait_until(lambda: run_kiln(*switch).returncode == 0, "the cluster is switched")
         wait_until(lambda: setting(cluster.nodes[0]) == ("forget", "forget"), "all nodes have the setting")
+
+
+def test_a_restart_reports_no_loss_while_the_previous_release_prevents_forgetting(monkeypatch):
+    with Cluster([1, 1], "--after-outage", "forget") as cluster:
+        use_previous_release(monkeypatch)
+        cluster.flags = ()
+        add(cluster)
+        monkeypatch.undo()
+        await_balance(cluster)
+        assert setting(cluster.nodes[1]) == ("forget", "keep")
+        store(cluster.nodes[0], KEYS)
+        done = run_kiln("restart", "--server", cluster.nodes[1].name, "-o", "json")
+        assert done.returncode == 0, done.stderr
+        assert '"items"' in done.stdout and '"lost"' not in done.stdout
+        wait_until(lambda: hits(cluster.nodes[0], KEYS) == KEYS, "all items are still there")
 
 
 @pytest.mark.parametrize("option", ["--memory-file", "--save-to"])
