@@ -94,9 +94,10 @@ extension DataLoop {
             return clients.refuseFlush(
                 "a lone * is no prefix: flush_all deletes everything", isSilent)
         }
-        // A `*` inside the account's own key prefix is not a wildcard.
+        // A `*` inside the account's own key prefix is not a wildcard. A `noreply` client would not
+        // see a refusal and would keep reading the old values, so its `*` is taken literally.
         let ownBytes = connection.state.access.limits?.prefix.count ?? 0
-        guard !key.dropLast().dropFirst(ownBytes).contains(UInt8(ascii: "*")) else {
+        guard isSilent || !key.dropLast().dropFirst(ownBytes).contains(UInt8(ascii: "*")) else {
             return clients.refuseFlush("* is allowed only at the end of a prefix", isSilent)
         }
         guard command.deletesAtOnce else {

@@ -96,6 +96,13 @@ def test_a_star_before_the_end_is_refused(connection: Connection, request_: byte
     assert left(connection) == set(KEYS)
 
 
+def test_a_star_before_the_end_is_literal_with_noreply(connection: Connection) -> None:
+    assert connection.set(b"user:*:cart", b"v") == b"STORED"
+    connection.send(b"delete user:*:c* noreply\r\n")
+    assert connection.get(b"user:*:cart") is None
+    assert left(connection) == set(KEYS)
+
+
 def test_a_key_in_base64_is_meant_as_it_is(connection: Connection) -> None:
     assert connection.ask_line(b"md dXNlcjoxOio= b\r\n") == b"HD"  # user:1:*
     assert left(connection) == set(KEYS) - {b"user:1:*"}
