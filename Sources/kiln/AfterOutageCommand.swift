@@ -34,4 +34,7 @@ extension AfterOutage: ExpressibleByArgument {
 
     /// The names of all settings.
     public static var allValueStrings: [String] { [Self.auto, .forget, .keep].map(\.name) }
+
+    /// Empty, because the default would describe the settings by their raw values.
+    public static var allValueDescriptions: [String: String] { [:] }
 }

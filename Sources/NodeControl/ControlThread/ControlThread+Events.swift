@@ -98,6 +98,7 @@ extension ControlThread {
                 + " weights of all nodes"
         case .releaseRefused(let name):
             "\(name) cannot join: its release cannot place keys by the clients' hash; upgrade it"
+        case .memberChanged(let name, .left): "\(name) has left"
         case .memberChanged(let name, let status): "\(name) is \(status)"
         case .datagramsBlocked(let name, let address, let isBlocked):
             isBlocked
@@ -151,7 +152,8 @@ extension ControlThread {
                 : "the arc at \(node.shown(mark)) is replicated on "
                     + replicas.map { name(of: $0) }.joined(separator: ", ")
         case .beginHandOff(let arcs, let source, let target, _):
-            "moving \(arcs.count) arcs from \(name(of: source)) to \(name(of: target))"
+            "moving \(arcs.count) \(arcs.count == 1 ? "arc" : "arcs")"
+                + " from \(name(of: source)) to \(name(of: target))"
                 + (move(command, epoch: 0, unixSeconds: 0).map { " (\($0.because))" } ?? "")
         case .switchHandOff(let id): "the keys of \(handOff(id)) have switched owners"
         case .endHandOff(let id): "\(handOff(id)) is complete"
