@@ -14,7 +14,7 @@ struct HandOffSink {
     let id: UInt64
     let arcs: ArcSet
     /// Returns the lowest valid version of a key, according to the newest routing table.
-    var minVersion: @Sendable (RawSpan, KeyHash) -> Version
+    let minVersion: @Sendable (RawSpan, KeyHash) -> Version
     /// The scan that removes the shard's old items before new ones arrive.
     ///
     /// It is nil until the shard knows which items it may keep.
@@ -28,6 +28,16 @@ struct HandOffSink {
         self.id = id
         self.arcs = arcs
         self.minVersion = minVersion
+    }
+
+    /// Returns this sink with the bounds of a newer routing table.
+    ///
+    /// Assigning the closure in place would leak the old one and its table: optimised builds of
+    /// Swift 6.3 omit the release.
+    func with(minVersion: @escaping @Sendable (RawSpan, KeyHash) -> Version) -> HandOffSink {
+        var next = HandOffSink(id, arcs, minVersion: minVersion)
+        (next.purge, next.attempts) = (purge, attempts)
+        return next
     }
 
     /// True once the shard has removed all items of the arcs except those it may keep.

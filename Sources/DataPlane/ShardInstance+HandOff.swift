@@ -162,7 +162,7 @@ extension ShardInstance {
     public mutating func raiseBounds(
         ofReceiving id: UInt64, to minVersion: @escaping @Sendable (RawSpan, KeyHash) -> Version
     ) {
-        if sink?.id == id { sink?.minVersion = minVersion }
+        if sink?.id == id { sink = sink?.with(minVersion: minVersion) }
     }
 
     /// Starts purging the shard's items in the incoming arcs, except for `kept`, unless the purge

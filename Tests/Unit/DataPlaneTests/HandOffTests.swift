@@ -328,6 +328,23 @@ import Testing
         #expect(keys.allSatisfy { link.target.picture(of: $0) != nil })
     }
 
+    @Test func aReplacedBoundIsReleased() {
+        final class Table: Sendable {}
+        let link = HandOffLink()
+        link.begin()
+        weak var replaced: Table?
+        do {
+            let table = Table()
+            replaced = table
+            link.target.shard.raiseBounds(ofReceiving: HandOffLink.id) { _, _ in
+                withExtendedLifetime(table) { .lowest }
+            }
+        }
+        #expect(replaced != nil)
+        link.target.shard.raiseBounds(ofReceiving: HandOffLink.id) { _, _ in .lowest }
+        #expect(replaced == nil)
+    }
+
     /// Late messages from a broken link are skipped, including its final message.
     @Test func theLastWordOfAnEarlierAttemptDoesNotCount() {
         let link = HandOffLink()
