@@ -4,7 +4,7 @@ import Testing
 
 @testable import Storage
 
-struct LastingMemoryTests {
+final class LastingMemoryTests {
     private static let shape = LastingShape(
         limitBytes: 64 << 20, geometry: SegmentGeometry(segmentBytes: 32 << 10), slotCount: 4_096,
         shardCount: 16)
@@ -13,8 +13,13 @@ struct LastingMemoryTests {
     private static let last = MachineClocks(
         machineBootID: 7, sinceBoot: 1_100 * second, date: 5_000 * second)
 
+    private var allocations: [UnsafeMutablePointer<UInt64>] = []
+
+    deinit { for words in allocations { words.deallocate() } }
+
     private func header() -> (header: LastingHeader, words: UnsafeMutablePointer<UInt64>) {
         let words = UnsafeMutablePointer<UInt64>.allocate(capacity: 512)
+        allocations.append(words)
         words.initialize(repeating: 0, count: 512)
         let header = LastingHeader(at: UInt(bitPattern: words))
         #expect(header.isNew)
