@@ -32,9 +32,10 @@ extension ControlPlaneInstance {
         guard needsTwoMoreVoters, let leaderState, known.id != id, !known.metadata.isNear,
             topology.memberIndex(of: known.id) == nil
         else { return false }
+        // A suspected partner counts, because one lost datagram is enough for a suspicion.
         let hasPartner = topology.members.contains {
             $0.id != id && leaderState.entry($0.id)?.hasDisk == true
-                && swim.member($0.id)?.status == .alive && !isDraining($0.id)
+                && swim.member($0.id)?.status.isLive == true && !isDraining($0.id)
         }
         // The node's first lease request says whether it has a disk.
         let entry = leaderState.entry(known.id).flatMap { $0.bootID == known.bootID ? $0 : nil }
