@@ -33,8 +33,11 @@ struct CopyKeeper: ~Copyable {
     private var choice: ReadChoice
     /// The time at which the next lease has to be renewed.
     private var nextRenewal = Instant(nanoseconds: 0)
-    /// True once the node has begun to restart in place, so that it lets its read leases expire.
-    var isRetiring = false
+    /// True during a restart in place, in which the node asks for no read leases.
+    ///
+    /// The old process lets its leases expire. Owners could not recall a lease from the new process
+    /// while they replace their links to it, so its admission would wait for that lease to expire.
+    var isRestarting = false
 
     init(_ host: any RouterHost, _ balance: ReadBalance) {
         self.host = host
@@ -175,7 +178,7 @@ struct CopyKeeper: ~Copyable {
     @inline(__always)
     var renewalDue: Instant? {
         let needsLeases = !roles.wanted.isEmpty || near?.cells.isEmpty == false
-        return needsLeases && host.loop == 0 && !isRetiring ? nextRenewal : nil
+        return needsLeases && host.loop == 0 && !isRestarting ? nextRenewal : nil
     }
 
     /// Applies an owner's grant of a read lease.

@@ -44,9 +44,9 @@ public struct RouterRestart {
         (restart.silent, restart.holding) = (router.restart.silent, router.restart.holding)
         if stage == .retiring {
             restart.hasReadLeases = router.copies.renewalDue != nil
-            router.copies.isRetiring = true
             if router.host.loop == 0 { recallCopies(router.host, &router.forwarder) }
         }
+        router.copies.isRestarting = stage != .serving
         if stage == .serving { restart.resumePeers(&router.forwarder) }
         router.restart = restart
     }
