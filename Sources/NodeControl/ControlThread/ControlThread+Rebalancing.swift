@@ -3,6 +3,7 @@ internal import ControlPlane
 internal import NodeTransport
 internal import Placement
 internal import Primitives
+internal import SWIM
 internal import Synchronization
 
 extension ControlThread {
@@ -100,7 +101,11 @@ extension ControlThread {
             else { return refuse(request, text(.noSuchMember)) }
             var change = OperatorOverrides.Change.drain(.init(member.id, bootID: member.bootID))
             if let weight {
-                guard let weighing = Self.weighing(member, weight) else {
+                // The table has the overriding weight, so `own` needs the one from gossip.
+                let swim = instance.swim
+                let known = member.id == swim.id ? swim.myself : swim.member(member.id)
+                let own = weight == "own" ? known.map { "\($0.metadata.weight)" } : nil
+                guard let weighing = Self.weighing(member, own ?? weight) else {
                     return refuse(request, Self.badWeight)
                 }
                 change = weighing
