@@ -134,10 +134,10 @@ def replay(program: str, traces: list[Path], options: argparse.Namespace) -> tup
         return misses / reads, cpu_seconds(server) - started
 
 
-def compare(name: str, options: argparse.Namespace) -> dict[str, Any]:
+def compare(name: str, workload: Workload, options: argparse.Namespace) -> dict[str, Any]:
     """Replays one workload against both servers."""
     progress(name)
-    rows = [f"{op},key:{key},{size},{ttl}\n" for op, key, size, ttl in WORKLOADS[name](random.Random(options.seed))]
+    rows = [f"{op},key:{key},{size},{ttl}\n" for op, key, size, ttl in workload(random.Random(options.seed))]
     with tempfile.TemporaryDirectory() as folder:
         traces = [Path(folder) / "warm-up.csv", Path(folder) / "counted.csv"]
         for trace, part in zip(traces, (rows[: len(rows) // 4], rows[len(rows) // 4 :]), strict=True):
@@ -168,7 +168,7 @@ def main() -> None:
     parser.add_argument("--threads", type=int, default=4, help="-t of both servers")
     parser.add_argument("--seed", type=int, default=1)
     options = parser.parse_args()
-    misses = [compare(name, options) for name in options.workloads]
+    misses = [compare(name, WORKLOADS[name], options) for name in options.workloads]
     miss_table = show_table(
         [f"misses at -m {MEMORY_MIB}", "Kiln", "memcached", "CPU, Kiln / memcached", ""],
         [[r["name"], f"{r['ours']:.1%}", f"{r['peer']:.1%}", f"{r['cpu']:.2f}", verdict(r["passed"])] for r in misses],
