@@ -91,6 +91,7 @@ struct ClientModel: Sendable {
         _ names: [NodeID: [String]], _ cluster: ClusterView, at now: Instant
     ) {
         keys.trim(to: capacity(cluster), at: now)
+        if keys.dropThoseBeforeNewMember(at: now) { alert(at: now) }
         let steady = keys.steady
         let recent = Array(steady.prefix(ClientLearner.keyLimit))
         var functions = [cluster.function, proposal?.function ?? .xxh3]

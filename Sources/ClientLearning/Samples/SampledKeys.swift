@@ -36,6 +36,8 @@ struct SampledKeys: Sendable {
     private var log: [Entry?] = []
     private var places: [UInt64: Int] = [:]
     private var byteCount = 0
+    /// The members that had many keys at the last look for a new member.
+    private var listedMembers: Set<NodeID> = []
 
     var count: Int { places.count }
 
@@ -66,6 +68,28 @@ struct SampledKeys: Sendable {
     mutating func trimIfDue(to limit: Int, at now: Instant) {
         guard log.count > limit + limit / 4 || byteCount > Self.byteLimit else { return }
         trim(to: limit, at: now)
+    }
+
+    /// Drops the keys from before clients began to ask a member; returns true if there were any.
+    ///
+    /// Clients had another server list then. Too few of those keys may contradict the new ones for
+    /// a fit to notice, and they would still misplace several percent of a ring.
+    mutating func dropThoseBeforeNewMember(at now: Instant) -> Bool {
+        var members: [NodeID: (older: Int, count: Int)] = [:]
+        for (older, entry) in log.lazy.compactMap({ $0 }).enumerated() {
+            members[entry.key.member, default: (older, 0)].count += 1
+        }
+        let (total, least) = (count, 64)
+        let listed = members.filter { $1.count >= least }
+        defer { listedMembers = Set(listed.keys) }
+        // A member is new if, at its present share, it would have had many of the older keys.
+        let new = listed.filter {
+            !listedMembers.contains($0) && $1.count * 20 >= total - $1.older
+                && $1.older * $1.count >= least * (total - $1.older)
+        }
+        guard let older = new.values.map(\.older).max() else { return false }
+        trim(to: total - older, at: now)
+        return true
     }
 
     /// Drops the oldest keys beyond `limit`, and those that are too old.
