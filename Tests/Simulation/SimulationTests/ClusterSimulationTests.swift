@@ -14,6 +14,14 @@ import Testing
         #expect(report.coverage[.hits] > 50 && report.coverage[.writesAnswered] > 50)
     }
 
+    /// Seed 7336 recalls copies during a restart in place, and seed 8807 has a suspicion while the
+    /// cluster forms.
+    @Test(arguments: [(7_336, 3), (8_807, 5)] as [(UInt64, Int)])
+    func rareOrdersOfEventsAreSurvived(seed: UInt64, nodes: Int) {
+        let options = SimulationOptions(seed: seed, nodes: nodes, seconds: 60)
+        #expect(SimulatedProtocol.cluster.run(options).violation == nil)
+    }
+
     @Test func aSeedGivesTheSameRunTwice() {
         let options = SimulationOptions(seed: 11, nodes: 3, seconds: 5)
         let first = SimulatedProtocol.cluster.run(options)

@@ -31,6 +31,22 @@ import Testing
         }
     }
 
+    @Test func keysFromBeforeANewMemberAreDroppedOnce() {
+        var keys = SampledKeys()
+        let now = Instant(nanoseconds: 0)
+        func add(_ numbers: Range<UInt64>, members: UInt64) {
+            for number in numbers {
+                _ = keys.add(SampledKey([1], at: NodeID(number % members)), hash: number, at: now)
+            }
+        }
+        add(0..<1_001, members: 2)
+        #expect(keys.dropThoseBeforeNewMember(at: now) == false)
+        add(1_001..<1_301, members: 3)
+        #expect(keys.dropThoseBeforeNewMember(at: now) == true)
+        #expect(keys.count == 300)
+        #expect(keys.dropThoseBeforeNewMember(at: now) == false)
+    }
+
     @Test func rememberedKeysAreLimitedInNumberSizeAndAge() {
         var keys = SampledKeys()
         let now = Instant(nanoseconds: 0)
