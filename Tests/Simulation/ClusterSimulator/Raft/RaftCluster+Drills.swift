@@ -42,6 +42,27 @@ extension RaftCluster {
         }
     }
 
+    /// Checks that restarted voters elect nobody while the old leader's lease may still run.
+    ///
+    /// The clients must have stopped, so that the waiting candidate's log is up to date.
+    mutating func restartedVotersStayLoyal() throws(Finding) {
+        let before = try leadership().leader
+        let voters = nodes.indices.filter { $0 != before && isVoter($0, of: before) }
+        guard voters.count > 1, let candidate = choices.pick(voters) else { return }
+        let restarting = voters.filter { $0 != candidate }
+        world.note("drill: \(nodes[candidate].id) stands for election while the others restart")
+        setCut(of: [before], from: [candidate], by: 1)
+        try run(until: world.now + 700_000_000)
+        setCut(of: [before], from: restarting, by: 1)
+        for index in restarting { stop(index, losingPower: false, forHowLong: 1_000_000) }
+        // A lease lasts nearly 300 ms from a heartbeat, which is at most 50 ms old.
+        try run(until: world.now + 200_000_000)
+        guard !nodes[candidate].leads else {
+            throw Finding("a lease outlasts restarts of voters", "\(nodes[candidate].id) leads")
+        }
+        setCut(of: [before], from: voters, by: -1)
+    }
+
     /// Checks that a leader without a majority steps down within an election timeout and is
     /// replaced.
     private mutating func leaderIsCutOff() throws(Finding) {

@@ -27,6 +27,7 @@ enum RaftSimulation {
             try cluster.judgeAgreement()
             if cluster.nodes.count > 2, options.nodes > 2, !cluster.has(.driftBeyondBound) {
                 try cluster.memberReturns()
+                try cluster.restartedVotersStayLoyal()
             }
         } catch {
             violation = Violation(
