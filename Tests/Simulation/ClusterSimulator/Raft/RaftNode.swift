@@ -38,6 +38,8 @@ struct RaftNode {
     /// The highest term and commit index seen in the current process.
     var highestTerm: UInt64 = 0
     var highestCommit: UInt64 = 0
+    /// The time on the server's clock at which it last sent a heartbeat.
+    var lastHeartbeat = Instant(nanoseconds: 0)
 
     init(id: NodeID, machine: Machine, segmentLimit: Int) {
         self.id = id
