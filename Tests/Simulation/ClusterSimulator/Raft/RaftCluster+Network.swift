@@ -16,6 +16,21 @@ extension RaftCluster {
         let packet = RaftPacket(
             sender: nodes[index].id, receiver: receiver, message: try overTheWire(message))
         world.send(from: index, to: target, arrival: .arrive(packet))
+        repeatOldAnswers(packet, from: index, to: target)
+    }
+
+    /// Delivers a late duplicate of an answer to an earlier process when its number is used again.
+    private mutating func repeatOldAnswers(_ packet: RaftPacket, from index: Int, to target: Int) {
+        switch packet.message.body {
+        case .readResponse(let request, index: .some) where request.sequence < 16:
+            nodes[target].earlyAnswers[request.sequence] = (request.session, packet)
+        case .readRequest(let request):
+            guard let old = nodes[index].earlyAnswers[request.sequence],
+                old.session != request.session
+            else { return }
+            world.send(from: target, to: index, arrival: .arrive(old.packet))
+        default: break
+        }
     }
 
     /// "Persistent state is updated on stable storage before responding" (Figure 2).

@@ -14,6 +14,11 @@ extension RaftCluster {
         let after = nodes[index].glance
         let leads = before.leads && after.leads && before.term == after.term
         try judgeLease(of: index, after: effects, at: now)
+        if case .received(let message, _) = input, case .snapshotChunk(let chunk) = message.body {
+            for case .restore(let own) in effects where own.configuration != chunk.configuration {
+                throw Finding("a snapshot brings its members", "\(nodes[index].id) has others")
+            }
+        }
         for effect in effects {
             switch effect {
             case .persist(let persistence):

@@ -38,6 +38,8 @@ struct RaftNode {
     /// The highest term and commit index seen in the current process.
     var highestTerm: UInt64 = 0
     var highestCommit: UInt64 = 0
+    /// Answers to the first reads of a process, by sequence number, which a later process gets too.
+    var earlyAnswers: [UInt64: (session: UInt64, packet: RaftPacket)] = [:]
     /// The time on the server's clock at which it last sent a heartbeat.
     var lastHeartbeat = Instant(nanoseconds: 0)
 
