@@ -77,6 +77,8 @@ extension ControlThread {
         return .weigh(.init(member.id, weight))
     }
 
+    private static let planUsage =
+        "rebalance plan: drain=NAME or weight=NAME:W, of members, are known"
     private static let badWeight = "weight: 0 through \(Member.weightLimit), or own"
     private static let lastOwner = "somebody has to own the keys: no other member would"
 
@@ -94,11 +96,11 @@ extension ControlThread {
         var operatorOverrides = instance.state.operatorOverrides
         for word in words {
             guard let (name, weight) = Self.assumption(word) else {
-                return refuse(request, "rebalance plan takes drain=NAME and weight=NAME:W")
+                return refuse(request, Self.planUsage)
             }
             guard let topology = instance.topology,
                 let member = topology.members.first(where: { $0.name == name })
-            else { return refuse(request, text(.noSuchMember)) }
+            else { return refuse(request, "\(Self.planUsage); \(text(.noSuchMember))") }
             var change = OperatorOverrides.Change.drain(.init(member.id, bootID: member.bootID))
             if let weight {
                 // The table has the overriding weight, so `own` needs the one from gossip.
@@ -106,7 +108,7 @@ extension ControlThread {
                 let known = member.id == swim.id ? swim.myself : swim.member(member.id)
                 let own = weight == "own" ? known.map { "\($0.metadata.weight)" } : nil
                 guard let weighing = Self.weighing(member, own ?? weight) else {
-                    return refuse(request, Self.badWeight)
+                    return refuse(request, "\(Self.planUsage); \(Self.badWeight)")
                 }
                 change = weighing
             }
