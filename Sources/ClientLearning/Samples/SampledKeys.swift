@@ -36,7 +36,7 @@ struct SampledKeys: Sendable {
     private var log: [Entry?] = []
     private var places: [UInt64: Int] = [:]
     private var byteCount = 0
-    /// The members that had many keys at the last look for a new member.
+    /// The members that had many keys at the last check for a new member.
     private var listedMembers: Set<NodeID> = []
 
     var count: Int { places.count }
@@ -72,8 +72,8 @@ struct SampledKeys: Sendable {
 
     /// Drops the keys from before clients began to ask a member; returns true if there were any.
     ///
-    /// Clients had another server list then. Too few of those keys may contradict the new ones for
-    /// a fit to notice, and they would still misplace several percent of a ring.
+    /// Those keys come from an older server list. They can misplace several percent of a ring,
+    /// even when they are too few to be detected as drift.
     mutating func dropThoseBeforeNewMember(at now: Instant) -> Bool {
         var members: [NodeID: (older: Int, count: Int)] = [:]
         for (older, entry) in log.lazy.compactMap({ $0 }).enumerated() {
