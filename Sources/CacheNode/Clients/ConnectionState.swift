@@ -125,7 +125,7 @@ extension ConnectionState {
         case receive
         /// Buffer more of a long retrieval, which the client may send whole before it reads.
         case receiveRest
-        /// Discard input or notice a disconnect during a stream.
+        /// Discard input, read a further flush, or notice a disconnect during a stream.
         case receiveInStream
         /// Turn the events of a paused connection off; most paused clients never cause one.
         case stopWatching
@@ -160,6 +160,7 @@ extension ConnectionState {
         guard let stream else { return EPOLLIN.rawValue }
         if hasFinishedSending { return 0 }
         if stream.pointee.discardsInput { return EPOLLIN.rawValue }
+        if openFlushes != nil { return EPOLLIN.rawValue | EPOLLRDHUP.rawValue }
         return stream.pointee.watchesClient ? EPOLLRDHUP.rawValue : 0
     }
 }

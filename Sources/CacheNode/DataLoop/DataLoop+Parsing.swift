@@ -42,7 +42,8 @@ extension DataLoop {
             case .login:
                 let isText = connection.state.detectedProtocol == .text
                 guard isText ? parseLogin(window) : parseRequest(window) else { return }
-            case .uploading, .streaming, .closing, .closed: return
+            case .streaming: guard parseFurtherFlush(window) else { return }
+            case .uploading, .closing, .closed: return
             }
         }
     }
@@ -93,7 +94,7 @@ extension DataLoop {
         }
     }
 
-    private mutating func parseLine(_ window: Int, into slot: Int) -> ParseStatus {
+    mutating func parseLine(_ window: Int, into slot: Int) -> ParseStatus {
         let bytes = windows[window].bytes.bytes
         let from = windows[window].parsed
         let connection = windows[window].connection
@@ -314,7 +315,7 @@ extension DataLoop {
 
     // MARK: Others
 
-    private mutating func appendNode(_ window: Int, _ slot: Int) {
+    mutating func appendNode(_ window: Int, _ slot: Int) {
         if windows[window].connection.pointee.isPeer {
             return appendFailure(window, slot, ProtocolError(.unknownCommand, .close))
         }

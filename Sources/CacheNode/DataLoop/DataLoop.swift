@@ -245,7 +245,7 @@ struct DataLoop: ~Copyable {
         case .send: clients.resume(connection, &router)
         case .receive: receive(connection)
         case .receiveRest: receiveRest(connection)
-        case .receiveInStream: clients.receiveInStream(connection, events, &router)
+        case .receiveInStream: receiveInStream(connection, events)
         case .stopWatching: clients.setInterest(connection, 0)
         case .stopWatchingWaiter:
             clients.setInterest(connection, 0)

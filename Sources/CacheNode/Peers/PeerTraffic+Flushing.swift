@@ -32,8 +32,7 @@ extension PeerTraffic {
         if delay > 0 {
             shared.flushes.schedule(after: delay, from: clients.now)
         } else if let cluster = shared.cluster {
-            return clients.ask(
-                clients.beginFlush([], cluster, &router), connection, isSilent: isSilent, &router)
+            return clients.flush([], in: cluster, connection, isSilent: isSilent, &router)
         } else {
             shared.flushes.flushAll(at: clients.now)
         }
@@ -64,8 +63,8 @@ extension PeerTraffic {
         }
         clients.counters.add(.flushCommands, 1)
         if let cluster = shared.cluster {
-            let query = clients.beginFlush(prefix, cluster, &router)
-            return clients.ask(query, connection, isSilent: isSilent, success: success, &router)
+            return clients.flush(
+                prefix, in: cluster, connection, isSilent: isSilent, success: success, &router)
         }
         guard shared.flushes.flush(prefix) else {
             return clients.failRequest(
@@ -102,15 +101,26 @@ extension PeerTraffic {
 }
 
 extension LoopClients {
-    /// Registers a cluster-wide flush and returns the request for the control thread.
-    fileprivate mutating func beginFlush(
-        _ prefix: [UInt8], _ cluster: ClusterShared, _ router: inout ClusterRouter
-    )
-        -> ControlQuery
-    {
+    /// Starts a cluster-wide flush, and returns false if the control thread has too many requests.
+    fileprivate mutating func flush(
+        _ prefix: [UInt8], in cluster: ClusterShared, _ connection: ConnectionPointer,
+        isSilent: Bool, success: [UInt8]? = nil, _ router: inout ClusterRouter
+    ) -> Bool {
         let number = cluster.flushes.begin(prefix)
         router.beginFlush(prefix, number: number)
-        return .flush(number: number, prefix: prefix)
+        let query = ControlQuery.flush(number: number, prefix: prefix)
+        guard isSilent, connection.state.detectedProtocol == .text else {
+            return ask(query, connection, isSilent: isSilent, success: success, &router)
+        }
+        let flushes = connection.state.openFlushes ?? FlushStream()
+        flushes.add(ControlRequest(query, loop: self.number))
+        if !router.hasOutstanding(connection) { flushes.post(shared) }
+        if connection.state.isStreaming {
+            proceed(connection, &router)
+        } else {
+            start(flushes, for: connection)
+        }
+        return true
     }
 
     /// Sends a client the reason why its flush was rejected, and returns false.

@@ -1,8 +1,11 @@
 """Tests behaviour that clients expect from a single memcached, in clusters whose nodes are lost, full or flushed."""
 
+import contextlib
 import time
 
+import pytest
 from blackbox.cluster import Cluster
+from blackbox.pausing import pause, resume
 from blackbox.waiting import wait_until
 from test_limits_between_nodes import owned_by
 
@@ -52,6 +55,49 @@ def test_what_is_stored_behind_a_flush_stays() -> None:
                 assert writer.read_until(b"END\r\n")
                 flusher.ask_line(b"mn\r\n")  # The flush is done when what came behind it is answered.
                 assert [reader.get(key) for key in keys] == [b"%d" % round_] * len(keys)
+
+
+@contextlib.contextmanager
+def stopped(nodes):
+    with contextlib.ExitStack() as stack:
+        for node in nodes:
+            stack.callback(resume, node.process)
+            pause(node.process)
+        yield
+
+
+@pytest.mark.parametrize("flush", [b"flush_all noreply\r\n", b"flush_all 0 noreply\r\n", b"delete k* noreply\r\n"])
+def test_flushes_in_a_row_start_as_they_arrive(flush) -> None:
+    """A flush that waited for the one before it would remove what the next test has stored."""
+    with Cluster([1, 1, 1], "--wildcard-delete") as cluster:
+        home = cluster.nodes[0]
+        with home.connect() as flusher, home.connect() as writer:
+
+            def flushes():
+                return int(home.statistics()["cmd_flush"])
+
+            assert writer.set(b"key", b"old") == b"STORED"
+            start = flushes()
+            # No flush can complete while the other nodes are stopped.
+            with stopped(cluster.nodes[1:]):
+                flusher.send(flush * 2)
+                wait_until(lambda: flushes() == start + 2, "both flushes of one packet have started")
+                flusher.send(flush)
+                wait_until(lambda: flushes() == start + 3, "a flush that arrives later has started")
+                writer.send(b"set key 0 0 3\r\nnew\r\n")
+            assert writer.read_until(b"\r\n") == b"STORED\r\n"
+            assert flusher.get(b"key") == b"new"
+
+
+def test_a_series_of_flushes_keeps_its_limit_and_the_order_of_other_commands() -> None:
+    with Cluster([1, 1, 1]) as cluster, cluster.nodes[0].connect() as flusher:
+        home, flush = cluster.nodes[0], b"flush_all noreply\r\n"
+        with stopped(cluster.nodes[1:]):
+            flusher.send(flush * 20 + b"set a 0 0 1 noreply\r\na\r\n" + flush + b"set b 0 0 1 noreply\r\nb\r\n")
+            wait_until(lambda: int(home.statistics()["cmd_flush"]) >= 16, "the first flushes have started")
+            assert home.statistics()["cmd_flush"] == "16"
+        assert (flusher.get(b"a"), flusher.get(b"b")) == (None, b"b")
+        assert home.statistics()["cmd_flush"] == "21"
 
 
 def test_flushed_items_make_room() -> None:
