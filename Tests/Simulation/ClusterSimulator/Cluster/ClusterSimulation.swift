@@ -54,6 +54,8 @@ enum ClusterSimulation {
             try cluster.interruptDrain()
             try cluster.flushAheadOfLeader()
             try cluster.renewLate()
+            try cluster.deleteEvictedItem()
+            try cluster.stallHandOff()
             try cluster.shutDown()
         } catch {
             violation = Violation(

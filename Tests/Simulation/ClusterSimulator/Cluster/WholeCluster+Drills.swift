@@ -7,7 +7,7 @@ extension WholeCluster {
     /// The timeout for a command in a drill.
     private static let drillPatience: Int64 = 1_000_000_000
     /// The 5 s for which a write may wait for its key's next owner, plus clock drift and delays.
-    private static let outagePatience: Int64 = 5_300_000_000
+    static let outagePatience: Int64 = 5_300_000_000
 
     mutating func drill() throws(Finding) {
         isStopped = true
@@ -60,17 +60,8 @@ extension WholeCluster {
         fence: UInt64 = 0, seconds: Int? = nil
     ) throws(Finding) -> (operation: ClusterOperation, reply: ClusterReply) {
         let driller = ClusterClient.driller
-        clients[driller].connection?.isWanted = false
-        clients[driller].connection = nil
         let operation = make(kind, key, driller, fence: fence, seconds: seconds)
-        guard let connection = connect(driller, to: index, loop: loop) else {
-            throw Finding("a healed cluster serves", "m\(index) is down")
-        }
-        clients[driller].open = [operation]
-        clients[driller].lastReply = nil
-        world.schedule(
-            .requests(ClusterBatch(connection, [operation])),
-            after: delays.within(ClusterClient.delay))
+        sendAsDriller(operation, over: try connectDriller(to: index, loop: loop))
         var end = world.now + Self.drillPatience
         while clients[driller].lastReply == nil, world.now < end {
             try run(until: world.now + 1_000_000)
@@ -85,5 +76,27 @@ extension WholeCluster {
                 "a healed cluster serves", "\(operation.brief) through m\(index) has no answer")
         }
         return (operation, reply)
+    }
+
+    /// Gives the drill client a new connection to a node.
+    mutating func connectDriller(
+        to index: Int, loop: Int? = nil
+    ) throws(Finding) -> ClusterConnection {
+        let driller = ClusterClient.driller
+        clients[driller].connection?.isWanted = false
+        clients[driller].open = []
+        guard let connection = connect(driller, to: index, loop: loop) else {
+            throw Finding("a healed cluster serves", "m\(index) is down")
+        }
+        return connection
+    }
+
+    /// Sends a command of the drill client without waiting for its reply.
+    mutating func sendAsDriller(_ operation: ClusterOperation, over connection: ClusterConnection) {
+        clients[ClusterClient.driller].open.append(operation)
+        clients[ClusterClient.driller].lastReply = nil
+        world.schedule(
+            .requests(ClusterBatch(connection, [operation])),
+            after: delays.within(ClusterClient.delay))
     }
 }

@@ -87,6 +87,7 @@ extension WholeCluster {
         loop.router.install(
             ServeGate(table), OwnHandOffs(table, bootID: process.bootID),
             flushes(news.flushes, for: loop, process))
+        try judgeDepartures(in: table, of: loop)
         try carryOut(loop)
         if isNew {
             // Owners announce their hot keys again a little later.

@@ -51,7 +51,7 @@ extension WholeCluster {
     }
 
     /// Runs until a draining process owns nothing or has ended.
-    private mutating func awaitDrain(of index: Int, bootID: UInt64) throws(Finding) {
+    mutating func awaitDrain(of index: Int, bootID: UInt64) throws(Finding) {
         let (node, end) = (nodes[index], world.now + ClusterSimulation.recovery)
         while let process = node.process, process.bootID == bootID {
             guard process.control.topology?.owns(node.id) == true else {
@@ -65,7 +65,7 @@ extension WholeCluster {
     }
 
     /// Returns the keys that a node serves.
-    private func servedKeys(of index: Int) -> [Int] {
+    func servedKeys(of index: Int) -> [Int] {
         guard let loop = nodes[index].process?.loops.first else { return [] }
         return keys.indices.filter { if case .serve? = verdict(loop, $0) { true } else { false } }
     }

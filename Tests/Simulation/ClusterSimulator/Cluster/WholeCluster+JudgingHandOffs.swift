@@ -50,6 +50,17 @@ extension WholeCluster {
         }
     }
 
+    /// Checks that a process does not continue a hand-off of its predecessor, whose items it lacks.
+    func judgeDepartures(in table: RoutingTable, of loop: ClusterLoop) throws(Finding) {
+        for handOff in table.topology.handOffs
+        where handOff.sourceBootID != loop.address.bootID && loop.router.sends(handOff: handOff.id)
+        {
+            throw Finding(
+                "only the process that began a hand-off sends it",
+                "m\(loop.address.machine) continues hand-off \(handOff.id) after a restart")
+        }
+    }
+
     /// Checks a target's items when it reports that a hand-off has finished.
     mutating func judgeEnd(
         of report: HandOffReport, _ process: ClusterProcess, _ loop: ClusterLoop

@@ -1,4 +1,6 @@
-// A drill: a loop reads its clock and then pauses before it answers a holder's read lease renewal.
+// Drills for copies that might outlive a change of their key.
+//
+// In one, a loop reads its clock and then pauses before it answers a holder's read lease renewal.
 // Meanwhile the session expires, and another loop of the same node changes a copied key at the
 // earliest allowed moment. The first loop then resumes with its old clock reading. It must not
 // extend the session, because the holder's copy is stale.
@@ -85,6 +87,24 @@ extension WholeCluster {
             _ = try carryOut(.gets, key, at: holder)
             try run(until: world.now + 2_000_000)
         }
+    }
+
+    /// Deletes a key whose item the owner has evicted, while another node still has a copy.
+    mutating func deleteEvictedItem() throws(Finding) {
+        guard let (key, owner) = drawOwnedKey(),
+            let holder = choices.pick(nodes.filter { $0.index != owner })
+        else { return }
+        trap = LeaseTrap(key: key, owner: -1, holder: holder.id)
+        defer { trap = nil }
+        guard try carryOut(.set, key, at: owner).reply == .done,
+            try isCopied(key, to: holder.index),
+            let shard = nodes[owner].process?.shards[key % Self.shardsPerNode],
+            shard.evict(keys[key], at: clock(of: owner))
+        else { return }
+        world.coverage.add(.evictedItemsDeleted)
+        world.note("drill: key-\(key) is evicted and deleted while \(holder.name) has a copy")
+        _ = try carryOut(.delete, key, at: owner)
+        _ = try carryOut(.gets, key, at: holder.index)
     }
 
     /// Picks a random key and returns it with the machine that owns it.

@@ -82,7 +82,7 @@ final class NearMemory: MirroredRegion {
 
     /// Runs some programs for a few loads in the middle of the node's update.
     private func letProgramsGoOn(permille: Int, loads: ClosedRange<Int64>) {
-        for program in programs where random.chance(permille: permille) {
+        for program in programs where !program.sharesCPU && random.chance(permille: permille) {
             program.goOn(Int32(random.within(loads)), at: now)
         }
     }
@@ -127,8 +127,11 @@ final class NearProgram {
     /// The time when the last read ended, used by a planted bug.
     private var lastTime: Instant?
     private let cachesTime: Bool
+    /// True if the program never runs while the node does, so that a pause can span whole updates.
+    let sharesCPU: Bool
 
-    init(_ memory: NearMemory, cachesTime: Bool) {
+    init(_ memory: NearMemory, cachesTime: Bool, sharesCPU: Bool) {
+        self.sharesCPU = sharesCPU
         self.memory = memory
         self.cachesTime = cachesTime
         bootID = memory.bootID

@@ -52,7 +52,7 @@ struct NearWorld {
     }
 
     static let keyCount = 4
-    static let programCount = 3
+    static let programCount = 4
 
     let options: SimulationOptions
     var world: World<Action>
@@ -117,7 +117,8 @@ struct NearWorld {
             try install(table, on: index)
         }
         for number in 0..<Self.programCount {
-            let program = NearProgram(memory, cachesTime: options.bug == .nearTimeIsCached)
+            let program = NearProgram(
+                memory, cachesTime: options.bug == .nearTimeIsCached, sharesCPU: number == 0)
             program.map(memory)
             programs.append(program)
             world.schedule(.program(number), after: 50_000_000)

@@ -40,7 +40,7 @@ public enum CoverageEvent: Int, CaseIterable, Sendable {
     case copyMessages, readLeases, fetches, fetchesRefused, copiesKept, copiesLent, copyReads
     case holderReads
     case orders, commandsQueued, queuedRefused, roundsSuspended, recalls
-    case recallsSpared, leasesOutlived, clocksReadEarly
+    case recallsSpared, leasesOutlived, clocksReadEarly, evictedItemsDeleted
     // Near nodes' copies.
     case nearFetches, nearReads, knownMisses, ownCopiesReleased, copiesReleased, releasesOvertaken
     case copiesUnprofitable, directoriesFull, leasesWithheld, nearCopiesExpired
@@ -48,7 +48,7 @@ public enum CoverageEvent: Int, CaseIterable, Sendable {
     case handOffsBegun, handOffsSwitched, handOffsEnded, handOffsAborted, coldBeginnings
     case handOffsBegunAgain, handOffMessages, elementsApplied, keysKept, timesToLive
     case leftEmpty, leftInHaste, drainsDone, itemsAbandoned, itemsKept, itemsDelivered, itemsSettled
-    case lateTables, weightsChanged, linksStalled, stragglers, killsInHandOffs
+    case lateTables, weightsChanged, linksStalled, stragglers, killsInHandOffs, handOffsStalled
     // Whole nodes: restarts that keep items.
     case restartsWithItems, clustersStopped, memoryFilesReopened, savedItemsLoaded
     case savedItemsRepacked, itemFilesRefused, changesWhileLoading, wrongHeirs, flushesMissed
@@ -150,6 +150,6 @@ extension CoverageEvent {
         .lateTables, .weightsChanged, .linksStalled, .stragglers, .killsInHandOffs,
         .lockGrants, .lockWaits, .lockRenewals, .locksForsaken, .lockRetries, .locksRefused,
         .fencedWrites, .lateWritesRefused, .tokensLostWithOwners, .leasesOutlived,
-        .locksRenewedLate, .readsAtLaggingLeaders,
+        .locksRenewedLate, .readsAtLaggingLeaders, .evictedItemsDeleted, .handOffsStalled,
     ]
 }
