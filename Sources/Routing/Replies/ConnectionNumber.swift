@@ -75,6 +75,8 @@ public struct ConnectionTable: ~Copyable {
     /// Returns a connection's queue, or nil if the connection has been closed.
     @inline(__always)
     func find(_ number: ConnectionNumber) -> UnsafeMutablePointer<ReplyQueue>? {
+        // A loop that has never had a connection can still send requests for `nobody`.
+        guard places.indices.contains(Int(number.place)) else { return nil }
         let queue = places[Int(number.place)]
         return queue.pointee.number == number && queue.pointee.client != 0 ? queue : nil
     }

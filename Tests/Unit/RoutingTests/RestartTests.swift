@@ -166,4 +166,17 @@ import Testing
         successor.pass(milliseconds: 10)
         #expect(successor.requests(1).map(\.text).contains("md \(key)\r\n"))
     }
+
+    @Test(arguments: [PeerVersions.longKeys - 1, PeerVersions.latest])
+    func aSuccessorWithoutClientsRepeatsAnOwedDelete(version: UInt16) throws {
+        let successor = try Bench(isOpen: false, isSoft: true)
+        let delete = InheritedDelete(key: Array(key.utf8), isAdd: false)
+        RouterRestart.inherit([delete], at: successor.now, &successor.router)
+        for _ in 0..<2 {
+            successor.open(1, version: version)
+            for _ in 0..<3 { successor.pass(milliseconds: 10) }
+            #expect(successor.requests(1).map(\.text).contains("md \(key)\r\n"))
+            successor.close(1)
+        }
+    }
 }
