@@ -98,6 +98,11 @@ extension LoopClients {
         _ connection: ConnectionPointer, _ events: UInt32, _ router: inout ClusterRouter
     ) {
         if events & (EPOLLHUP.rawValue | EPOLLERR.rawValue) != 0 {
+            // The client may have sent further `noreply` commands before it left. Keep them until
+            // the stream ends. Only a one-shot watch stops epoll from repeating these events.
+            if connection.state.stream?.pointee.isSilent == true {
+                return setInterest(connection, EPOLLONESHOT.rawValue)
+            }
             // The client is gone, but run its last command anyway, since it may release a lock.
             if connection.state.stream?.pointee.watchesClient == false
                 && !router.hasOutstanding(connection)

@@ -8,7 +8,10 @@ internal import Primitives
 
 /// A stream without output, which ends when all of its flushes have completed.
 final class FlushStream: ReplyStream {
-    /// The maximum number of flushes in one stream; further flushes wait until it has ended.
+    /// The number of flushes, in this stream or in flight on the node, at which reading ahead ends.
+    ///
+    /// Further flushes wait until the stream has ended. Without the limit for the node, a few
+    /// connections could use up the control plane's requests, and flushes would be refused.
     private static let limit = 16
 
     /// True while the connection's next command may be a flush that joins this stream.
@@ -19,11 +22,14 @@ final class FlushStream: ReplyStream {
     private var count = 0
     private var hasFailed = false
 
+    var isSilent: Bool { true }
+
     /// Adds a flush, which ``post(_:)`` sends to the control thread.
-    func add(_ request: ControlRequest) {
+    func add(_ request: ControlRequest, in cluster: ClusterShared) {
         unposted.append(request)
         count += 1
-        if count == Self.limit { readsAhead = false }
+        let (asked, done) = cluster.flushes.progress
+        if count == Self.limit || asked - done >= Self.limit { readsAhead = false }
     }
 
     /// Sends the waiting flushes to the control thread.

@@ -113,7 +113,7 @@ extension LoopClients {
             return ask(query, connection, isSilent: isSilent, success: success, &router)
         }
         let flushes = connection.state.openFlushes ?? FlushStream()
-        flushes.add(ControlRequest(query, loop: self.number))
+        flushes.add(ControlRequest(query, loop: self.number), in: cluster)
         if !router.hasOutstanding(connection) { flushes.post(shared) }
         if connection.state.isStreaming {
             proceed(connection, &router)

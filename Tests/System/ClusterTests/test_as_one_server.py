@@ -1,6 +1,8 @@
 """Tests behaviour that clients expect from a single memcached, in clusters whose nodes are lost, full or flushed."""
 
 import contextlib
+import socket
+import struct
 import time
 
 import pytest
@@ -98,6 +100,33 @@ def test_a_series_of_flushes_keeps_its_limit_and_the_order_of_other_commands() -
             assert home.statistics()["cmd_flush"] == "16"
         assert (flusher.get(b"a"), flusher.get(b"b")) == (None, b"b")
         assert home.statistics()["cmd_flush"] == "21"
+
+
+def test_many_connections_flush_in_a_row_and_none_is_refused() -> None:
+    with Cluster([1, 1, 1], "--wildcard-delete") as cluster, contextlib.ExitStack() as stack:
+        reader, *flushers = (stack.enter_context(cluster.nodes[0].connect()) for _ in range(41))
+        prefixes = [[b"user%d:%d:" % (user, part) for part in range(16)] for user in range(len(flushers))]
+        keys = [prefix + b"key" for own in prefixes for prefix in own]
+        assert all(reader.set(key, b"old") == b"STORED" for key in keys)
+        for flusher, own in zip(flushers, prefixes, strict=True):
+            flusher.send(b"".join(b"delete %s* noreply\r\n" % prefix for prefix in own) + b"mn\r\n")
+        assert all(flusher.read_until(b"\r\n") == b"MN\r\n" for flusher in flushers)
+        assert [key for key in keys if reader.get(key) is not None] == []
+
+
+@pytest.mark.parametrize("flush", [b"flush_all noreply\r\n", b"delete other* noreply\r\n"])
+def test_commands_behind_a_flush_run_after_a_connection_reset(flush) -> None:
+    """A client that closes its socket with unread bytes, such as TLS session tickets, resets the connection."""
+    with Cluster([1, 1, 1], "--wildcard-delete") as cluster, cluster.nodes[0].connect() as reader:
+        home = cluster.nodes[0]
+        assert reader.get(b"key") is None
+        connections = int(home.statistics()["curr_connections"])
+        with stopped(cluster.nodes[1:]), home.connect() as flusher:
+            flusher.socket.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+            flusher.send(flush + b"set key 0 0 3 noreply\r\nnew\r\n")
+            wait_until(lambda: home.statistics()["cmd_flush"] == "1", "the flush has started")
+        wait_until(lambda: reader.get(b"key") == b"new", "the write behind the flush has run")
+        wait_until(lambda: int(home.statistics()["curr_connections"]) <= connections, "the connection is closed")
 
 
 def test_flushed_items_make_room() -> None:
