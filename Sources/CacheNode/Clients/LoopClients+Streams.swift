@@ -100,7 +100,7 @@ extension LoopClients {
         if events & (EPOLLHUP.rawValue | EPOLLERR.rawValue) != 0 {
             // The client may have sent further `noreply` commands before it left. Keep them until
             // the stream ends. Only a one-shot watch stops epoll from repeating these events.
-            if connection.state.stream?.pointee.isSilent == true {
+            if connection.state.stream?.pointee.isQuiet == true {
                 return setInterest(connection, EPOLLONESHOT.rawValue)
             }
             // The client is gone, but run its last command anyway, since it may release a lock.

@@ -22,8 +22,8 @@ protocol ReplyStream {
     var discardsInput: Bool { get }
     /// True if the stream needs to know when a waiting client disconnects.
     var watchesClient: Bool { get }
-    /// True if the stream sends nothing, because its command has `noreply`.
-    var isSilent: Bool { get }
+    /// True if the command is quiet or has `noreply`, so that its success sends nothing.
+    var isQuiet: Bool { get }
     /// The command, if another process may execute it again after ``abandon(_:)``.
     var repeatableCommand: [UInt8]? { get }
 
@@ -42,7 +42,7 @@ protocol ReplyStream {
 extension ReplyStream {
     var discardsInput: Bool { false }
     var watchesClient: Bool { false }
-    var isSilent: Bool { false }
+    var isQuiet: Bool { false }
     var repeatableCommand: [UInt8]? { nil }
 
     func abandon(_ shared: NodeShared) {}

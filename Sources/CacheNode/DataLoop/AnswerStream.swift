@@ -27,6 +27,8 @@ struct AnswerStream<Question: Sendable, Answer: ClientAnswer>: ReplyStream {
     /// The header of the binary request being answered; nil for a text command.
     var head: BinaryHead?
 
+    var isQuiet: Bool { isSilent || head?.isQuiet == true }
+
     mutating func produce(
         _ shared: NodeShared, at now: ClockReading, into reply: inout ByteWriter
     ) -> StreamStep {

@@ -22,7 +22,7 @@ final class FlushStream: ReplyStream {
     private var count = 0
     private var hasFailed = false
 
-    var isSilent: Bool { true }
+    var isQuiet: Bool { true }
 
     /// Adds a flush, which ``post(_:)`` sends to the control thread.
     func add(_ request: ControlRequest, in cluster: ClusterShared) {

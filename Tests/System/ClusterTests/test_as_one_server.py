@@ -6,6 +6,7 @@ import struct
 import time
 
 import pytest
+from blackbox import binary
 from blackbox.cluster import Cluster
 from blackbox.pausing import pause, resume
 from blackbox.waiting import wait_until
@@ -114,8 +115,16 @@ def test_many_connections_flush_in_a_row_and_none_is_refused() -> None:
         assert [key for key in keys if reader.get(key) is not None] == []
 
 
-@pytest.mark.parametrize("flush", [b"flush_all noreply\r\n", b"delete other* noreply\r\n"])
-def test_commands_behind_a_flush_run_after_a_connection_reset(flush) -> None:
+@pytest.mark.parametrize(
+    "commands",
+    [
+        b"flush_all noreply\r\nset key 0 0 3 noreply\r\nnew\r\n",
+        b"delete other* noreply\r\nset key 0 0 3 noreply\r\nnew\r\n",
+        binary.request(binary.FLUSHQ) + binary.store(binary.SETQ, b"key", b"new"),
+    ],
+    ids=["flush_all", "wildcard delete", "binary"],
+)
+def test_commands_behind_a_flush_run_after_a_connection_reset(commands) -> None:
     """A client that closes its socket with unread bytes, such as TLS session tickets, resets the connection."""
     with Cluster([1, 1, 1], "--wildcard-delete") as cluster, cluster.nodes[0].connect() as reader:
         home = cluster.nodes[0]
@@ -123,7 +132,7 @@ def test_commands_behind_a_flush_run_after_a_connection_reset(flush) -> None:
         connections = int(home.statistics()["curr_connections"])
         with stopped(cluster.nodes[1:]), home.connect() as flusher:
             flusher.socket.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
-            flusher.send(flush + b"set key 0 0 3 noreply\r\nnew\r\n")
+            flusher.send(commands)
             wait_until(lambda: home.statistics()["cmd_flush"] == "1", "the flush has started")
         wait_until(lambda: reader.get(b"key") == b"new", "the write behind the flush has run")
         wait_until(lambda: int(home.statistics()["curr_connections"]) <= connections, "the connection is closed")
