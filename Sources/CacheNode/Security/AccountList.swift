@@ -101,6 +101,8 @@ struct AccountList: Sendable {
         let isAroundName = name.last == mark
         let bareName = Array(name.dropFirst().dropLast(isAroundName ? 1 : 0))
         let end = !isAroundName && password.last == mark ? 1 : 0
+        // Removing the quotes must not create an account without a name or a password.
+        guard !bareName.isEmpty, password.count > end else { return written }
         return written + passwords(password.dropLast(end)).map { (bareName, $0) }
     }
 

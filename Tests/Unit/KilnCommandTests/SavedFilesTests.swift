@@ -159,6 +159,15 @@ import Testing
     }
 
     @Test(
+        "quotation marks never leave an empty name or password",
+        arguments: [("\"\":secret", "", "secret"), ("\"bob:\"", "bob", "")])
+    func emptyQuotedFields(_ line: String, _ name: String, _ password: String) throws {
+        let key = [UInt8](repeating: 1, count: 32)
+        let list = try AccountList(TextFile(Array("\(line)\n".utf8)), key: key)
+        #expect(list.quickMatch(Array(name.utf8), Array(password.utf8)) == nil)
+    }
+
+    @Test(
         "a trace is known by its first column, too",
         arguments: ["op,k,bytes\nset,a,10\nget,b\n", "op,key,bytes\nset,a,10\nget,b\n"])
     func otherNamesOfColumns(_ text: String) throws {
