@@ -126,10 +126,9 @@ extension Session {
         checks.second = (time, 0, 0, 0)
         migration.status.commandsPerSecond = Int((Double(commands) / (time - start)).rounded(.up))
         migration.status.lag = lag
-        guard ledger.isCopying, hasListed, ledger.backlog == 0, writes >= Checks.rolloutWrites
-        else {
-            return
-        }
+        guard ledger.isCopying, hasListed, ledger.hasCopiedListedKeys,
+            writes >= Checks.rolloutWrites
+        else { return }
         // Without the log of lookups, a delete that crossed the latest copies would go unnoticed.
         stopCopying(withdraws: true)
         migration.display.note("clients are writing to Kiln, so changed keys are no longer copied")

@@ -55,6 +55,11 @@ extension Ledger {
     /// True if ``confirmCopies()`` has not been called twice since the latest copy.
     public var hasUnconfirmedCopies: Bool { !unconfirmed.new.isEmpty || !unconfirmed.old.isEmpty }
 
+    /// True if no listed key waits, and ``stopCopying(withdraws:)`` would delete none of them.
+    public var hasCopiedListedKeys: Bool {
+        backlog == 0 && !copiedListedKey.new && !copiedListedKey.old
+    }
+
     /// Returns true if ``takeBatch(at:limit:bytes:hasRoom:)`` has keys to inspect.
     public func hasWork(at now: Double) -> Bool {
         windows.hasDue || !windows.isFull && queue.hasDue(at: now)
@@ -208,6 +213,7 @@ extension Ledger {
     public mutating func recordCopy(_ job: Job, cas: UInt64, deadline: Double?) {
         pair(job.number, cas: cas, deadline: deadline)
         unconfirmed.new.append(UInt32(job.number))
+        if !job.isRefresh { copiedListedKey.new = true }
         if job.isRefresh { counts.refreshed += 1 } else { counts.copied += 1 }
     }
 
@@ -231,7 +237,10 @@ extension Ledger {
     }
 
     /// Accepts the copies of the previous check interval as safe.
-    public mutating func confirmCopies() { unconfirmed = ([], unconfirmed.new) }
+    public mutating func confirmCopies() {
+        unconfirmed = ([], unconfirmed.new)
+        copiedListedKey = (false, copiedListedKey.new)
+    }
 
     /// Stops copying for good.
     ///

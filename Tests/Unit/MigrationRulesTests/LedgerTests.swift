@@ -104,6 +104,28 @@ import Testing
         #expect(sides == deleted)
     }
 
+    @Test mutating func stoppingAfterTheListedKeysWithdrawsOnlyChangedOnes() {
+        list("listed")
+        endPass()
+        let job = take()[0]
+        ledger.recordCopy(job, cas: 9, deadline: nil)
+        var states: [Bool] = []
+        for _ in 0..<2 {
+            states.append(ledger.hasCopiedListedKeys)
+            ledger.confirmCopies()
+        }
+        ledger.record(.replaced(at: 0), of: key("new"), on: .memcached, server: 0, size: 1, at: 0)
+        let refresh = ledger.takeBatch(at: 9, limit: .max, bytes: .max, hasRoom: true)[0]
+        ledger.recordCopy(refresh, cas: 10, deadline: nil)
+        states.append(ledger.hasCopiedListedKeys)
+        #expect(states == [false, false, true])
+
+        _ = ledger.takeDeletions(on: .kiln)
+        ledger.stopCopying(withdraws: true)
+        let withdrawn = ledger.takeDeletions(on: .kiln).map(\.cas)
+        #expect(withdrawn == [10])
+    }
+
     @Test mutating func keysThatExistNowhereAreForgotten() {
         for round in 0..<20 {
             ledger.beginPass()
