@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import shutil
 import signal
 import subprocess
@@ -56,6 +57,20 @@ class LastingCluster(Cluster):
         for node in self.nodes:
             node.process.wait(30)
 
+    def restart_all(self, by: signal.Signals, keys: list[str]) -> set[str]:
+        """Ends and starts all nodes, and returns the keys that must survive.
+
+        On a busy machine, a hand-off can still begin before the last node has announced its stop. The manual allows the
+        items of an interrupted hand-off to be lost.
+        """
+        owners = self.owners(keys)
+        earlier = [len(node.log()) for node in self.nodes]
+        self.end_all(by)
+        logs = "".join(node.log()[start:] for node, start in zip(self.nodes, earlier, strict=True))
+        sources = {int(number) for number in re.findall(r"moving \d+ arcs? from n(\d)", logs)}
+        self.nodes = [self._start(number) for number in range(3)]
+        return {key for key in keys if owners[key] not in sources}
+
     def stop(self) -> None:
         super().stop()
         shutil.rmtree(self.files, ignore_errors=True)
@@ -83,6 +98,11 @@ def read(node: Node) -> dict[str, str]:
         return {}
 
 
+def await_items(node: Node, keys: set[str]) -> None:
+    assert keys
+    wait_until(lambda: len(keys & set(read(node))) >= 0.95 * len(keys), lambda: f"{len(read(node))}: {node.log()}")
+
+
 @pytest.mark.parametrize(
     ("option", "folder", "by"),
     [
@@ -94,10 +114,9 @@ def read(node: Node) -> dict[str, str]:
 def test_all_items_are_there_when_all_nodes_were_away(option: str, folder: str | None, by: signal.Signals) -> None:
     with LastingCluster(option, folder) as cluster:
         left = fill(cluster)
-        cluster.end_all(by)
-        cluster.nodes = [cluster._start(number) for number in range(3)]
+        kept = cluster.restart_all(by, list(left))
         for node in cluster.nodes:
-            wait_until(lambda n=node: len(read(n)) >= 0.95 * len(left), lambda n=node: f"{len(read(n))}: {n.log()}")
+            await_items(node, kept)
             assert read(node).items() <= left.items()
 
 
@@ -110,10 +129,9 @@ def test_saved_items_and_flushes_survive_a_change_of_threads() -> None:
         left = {key: value for key, value in fill(cluster).items() if not key.startswith("item:1")}
         with cluster.nodes[0].connect() as connection:
             assert connection.ask(b"kiln flush item:1*\r\n", b"END\r\n").startswith(b"VALUE ")
-        cluster.end_all(signal.SIGTERM)
-        cluster.nodes = [cluster._start(number) for number in range(3)]
+        kept = cluster.restart_all(signal.SIGTERM, list(left))
         for node in cluster.nodes:
-            wait_until(lambda n=node: len(read(n)) >= 0.95 * len(left), lambda n=node: f"{len(read(n))}: {n.log()}")
+            await_items(node, kept)
             assert read(node).items() <= left.items()
 
 
