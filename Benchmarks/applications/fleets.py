@@ -101,9 +101,7 @@ class KilnFleet(Fleet):
         """Runs `kiln restart --all` on the first node's machine."""
         for number in range(SIZE):
             self.save_counts(number)
-        node = self._cluster.nodes[0]
-        assert isinstance(node, NetworkNode)
-        subprocess.run(node.cli("restart", "--all"), stdout=subprocess.DEVNULL, check=True, timeout=300)
+        self._administer("restart", "--all")
         # The counters start from 0, so the requests since `save_counts` are missing from the totals.
         self._last_seen.clear()
 
@@ -123,7 +121,13 @@ class KilnFleet(Fleet):
     def allow_crossing(self) -> None:
         """Ends the ten minutes for which a cluster waits after it has changed its hash."""
         if self.clients()["state"] == "recent-crossing":
-            self._cluster.nodes[0].verb("follow on")
+            self._administer("follow", "on")
+
+    def _administer(self, *words: str) -> None:
+        """Runs a `kiln` command on the first node's machine, where it has an administrator's rights."""
+        node = self._cluster.nodes[0]
+        assert isinstance(node, NetworkNode)
+        subprocess.run(node.cli(*words), stdout=subprocess.DEVNULL, check=True, timeout=300)
 
     def close(self) -> None:
         self._cluster.stop()
