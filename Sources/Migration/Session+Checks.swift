@@ -16,6 +16,8 @@ struct Checks {
 
     var dueAt = 0.0
     var copyGuard = CopyGuard()
+    /// True if copying has gone on for another second although a rollout had begun.
+    var hasDelayedStop = false
     var journalAt = 0.0
     var surveyAt = 0.0
     var probeAt = now() + surveySeconds
@@ -126,9 +128,15 @@ extension Session {
         checks.second = (time, 0, 0, 0)
         migration.status.commandsPerSecond = Int((Double(commands) / (time - start)).rounded(.up))
         migration.status.lag = lag
-        guard ledger.isCopying, hasListed, ledger.hasCopiedListedKeys,
-            writes >= Checks.rolloutWrites
-        else { return }
+        guard ledger.isCopying, hasListed, ledger.backlog == 0, writes >= Checks.rolloutWrites
+        else {
+            return
+        }
+        // Let the last copies of the first listing be confirmed. Wait only once, because later
+        // passes may never stop finding new keys.
+        guard ledger.hasCopiedListedKeys || checks.hasDelayedStop else {
+            return checks.hasDelayedStop = true
+        }
         // Without the log of lookups, a delete that crossed the latest copies would go unnoticed.
         stopCopying(withdraws: true)
         migration.display.note("clients are writing to Kiln, so changed keys are no longer copied")

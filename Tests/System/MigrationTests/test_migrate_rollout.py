@@ -1,6 +1,7 @@
 """`kiln migrate` while both sides have clients, and when a server or the command fails."""
 
 import contextlib
+import itertools
 import os
 import re
 import subprocess
@@ -81,6 +82,24 @@ def test_a_rollout_to_a_cluster_and_back_leaves_nothing_stale(pool, stack):
             assert stale == [] and hits >= 500
             assert run.interrupt() == 0
             assert run.status["last_pass"]["deleted"] <= 100
+
+
+def test_writes_to_kiln_stop_the_copying_and_cost_no_copied_item(kiln, stack):
+    # Without a log, every pass finds new keys to copy.
+    pool = [stack.enter_context(Server("memcached", "-t", "1", "-W"))]
+    old, new = PoolClient(pool), PoolClient([kiln])
+    old.write(dict.fromkeys(KEYS, Item(b"x")))
+    run = stack.enter_context(Migration(pool, kiln, "--pass-interval", "0.1"))
+    run.await_phase("following")
+    numbers = itertools.count()
+
+    def has_stopped() -> bool:
+        old.set(b"old%d" % next(numbers), b"x")
+        new.write(dict.fromkeys((b"new%d" % n for n in range(30)), Item(b"x")))
+        return "no longer copied" in run.errors
+
+    wait_until(has_stopped, lambda: f"copying stops: {run.errors}")
+    assert len(new.read(KEYS)) == len(KEYS)
 
 
 def test_changes_are_found_without_logs(stack):
