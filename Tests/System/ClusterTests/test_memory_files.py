@@ -67,7 +67,9 @@ class LastingCluster(Cluster):
         earlier = [len(node.log()) for node in self.nodes]
         self.end_all(by)
         logs = "".join(node.log()[start:] for node, start in zip(self.nodes, earlier, strict=True))
-        sources = {int(number) for number in re.findall(r"moving \d+ arcs? from n(\d)", logs)}
+        begun = re.findall(r"epoch (\d+): moving \d+ arcs? from n(\d)", logs)
+        complete = re.findall(r"hand-off (\d+) from n(\d) to n\d is complete", logs)
+        sources = {int(source) for _, source in set(begun) - set(complete)}
         self.nodes = [self._start(number) for number in range(3)]
         return {key for key in keys if owners[key] not in sources}
 
@@ -99,7 +101,7 @@ def read(node: Node) -> dict[str, str]:
 
 
 def await_items(node: Node, keys: set[str]) -> None:
-    assert keys
+    assert keys, "every node had an interrupted hand-off"
     wait_until(lambda: len(keys & set(read(node))) >= 0.95 * len(keys), lambda: f"{len(read(node))}: {node.log()}")
 
 
