@@ -251,7 +251,8 @@ def test_a_node_that_is_killed_at_any_step_returns_without_an_old_value(step, tm
         node, keys = cluster.nodes[1], stored_on(cluster, 1)
         (tmp_path / f"restart-{step}").touch()
         node.verb("restart")
-        wait_until(lambda: not node.is_running() or "restarted in place" in node.log(), "the restart ends")
+        # The whole message is needed, because "n1 has restarted in place" is logged before the last step.
+        wait_until(lambda: not node.is_running() or '"restarted in place"' in node.log(), "the restart ends")
         if (tmp_path / f"restart-{step}").exists():
             pytest.skip("a release build has no fault points")
         answered = [key for key in keys[::2] if connection.set(key, b"new") in (b"STORED", b"NOT_STORED")]
