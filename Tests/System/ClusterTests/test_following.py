@@ -61,9 +61,11 @@ def test_an_observing_cluster_names_the_rule_and_follows_when_told_to():
         choose, server = modulo(2, 0, 1), ("--server", cluster.nodes[2].name)
         assert cluster.nodes[1].verb("clients")["state"] == "no-traffic"
         wait_until(lambda: set(send(cluster, choose, "set %s 0 0 1\r\nx\r\n")) == {b"STORED"}, "all are stored")
-        answer = read_until(cluster, choose, lambda answer: answer["state"] == "observing")
+        # The expected ratio is a moving average, which can begin below its final value.
+        settled = ("observing", 1)
+        answer = read_until(cluster, choose, lambda now: (now["state"], now["expected_one_hop_ratio"]) == settled)
         assert answer["rules"] == [{"rule": "crc32-mod-3", "libraries": ["gomemcache"]}]
-        assert (answer["placement"], answer["expected_one_hop_ratio"]) == ("xxh3", 1)
+        assert answer["placement"] == "xxh3"
         assert answer["one_hop_ratio"] < 0.6
         wait_until(lambda: "100 % in one hop; run `kiln follow on`" in run_kiln("clients", *server).stdout, "the gain")
         assert "clients hash by crc32-mod-3 (like gomemcache)" in json.dumps(cluster.nodes[0].verb("events"))
