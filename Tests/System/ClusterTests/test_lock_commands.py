@@ -96,7 +96,7 @@ def running(word: str) -> list[str]:
 
 @pytest.mark.parametrize("end", ["break", "signal"])
 def test_on_a_terminal_all_that_the_command_has_started_ends_with_it(pair: Cluster, end: str) -> None:
-    sleep = {"break": "97.31", "signal": "97.32"}[end]
+    sleep = {"break": "97.31", "signal": "97.32"}[end] + str(os.getpid())
     far, near = os.openpty()
     words = ("lock", "--server", pair.nodes[0].name, "tree", "--", "sh", "-c", f"sleep {sleep}; true")
     holder = subprocess.Popen([str(kiln_binary()), *words], stdin=near, start_new_session=True)
