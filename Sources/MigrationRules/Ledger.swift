@@ -154,7 +154,7 @@ public struct Ledger: Sendable {
     var queue = CopyQueue()
     /// The copies of this check interval and of the previous one.
     var unconfirmed: (new: [UInt32], old: [UInt32]) = ([], [])
-    /// For the same two intervals, whether a listed key was copied and not only changed ones.
+    /// True for each of those intervals in which a key that a pass had listed was copied.
     var copiedListedKey = (new: false, old: false)
     private var sourceDeletions: [Deletion] = []
     private var targetDeletions: [Deletion] = []
