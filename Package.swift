@@ -27,11 +27,13 @@ let logging = Target.Dependency.product(name: "Logging", package: "swift-log")
 let argumentParser = Target.Dependency.product(
     name: "ArgumentParser", package: "swift-argument-parser")
 
-/// Returns a module in Sources.
+/// Returns a module in a folder of Sources.
 func module(
-    _ name: String, _ dependencies: [Target.Dependency] = [], settings: [SwiftSetting] = []
+    _ path: String, _ dependencies: [Target.Dependency] = [], settings: [SwiftSetting] = []
 ) -> Target {
-    .target(name: name, dependencies: dependencies, swiftSettings: strict + settings)
+    .target(
+        name: String(path.drop { $0 != "/" }.dropFirst()), dependencies: dependencies,
+        path: "Sources/\(path)", swiftSettings: strict + settings)
 }
 
 /// Returns a test target in a folder of Tests.
@@ -77,54 +79,58 @@ let package = Package(
     ],
     targets: [
         // Rank 0
-        .systemLibrary(name: "CXXHash"),
-        .systemLibrary(name: "CIntrinsics"),
-        .systemLibrary(name: "CLinux"),
+        .systemLibrary(name: "CXXHash", path: "Sources/C/CXXHash"),
+        .systemLibrary(name: "CIntrinsics", path: "Sources/C/CIntrinsics"),
+        .systemLibrary(name: "CLinux", path: "Sources/C/CLinux"),
         // The headers have their own folder because C programs include them.
-        .systemLibrary(name: "CNear", path: "Sources/CNear/include"),
+        .systemLibrary(name: "CNear", path: "Sources/Clients/CNear/include"),
         // The reader of a node's shared memory, also used by C programs and the Python package.
-        .target(name: "CNearClient", cSettings: [.headerSearchPath("../CNear/include")]),
-        .systemLibrary(name: "COpenSSL", pkgConfig: "libssl", providers: [.apt(["libssl-dev"])]),
+        .target(
+            name: "CNearClient", path: "Sources/Clients/CNearClient",
+            cSettings: [.headerSearchPath("../CNear/include")]),
+        .systemLibrary(
+            name: "COpenSSL", path: "Sources/C/COpenSSL", pkgConfig: "libssl",
+            providers: [.apt(["libssl-dev"])]),
         // Rank 1
-        module("Primitives", ["CXXHash", "CIntrinsics"]),
+        module("Core/Primitives", ["CXXHash", "CIntrinsics"]),
         // Rank 2
-        module("MemcacheProtocol", ["Primitives", "CIntrinsics"]),
-        module("Storage", ["Primitives", "CIntrinsics", algorithms]),
-        module("HotKeys", ["Primitives", algorithms]),
-        module("Placement", ["Primitives", "CXXHash", algorithms]),
-        module("SWIM", ["Primitives", algorithms]),
-        module("Coherence", ["Primitives", "CNear"]),
-        module("Raft", ["Primitives"]),
-        module("NearRegion", ["Primitives", "CNear"]),
-        module("TextFiles"),
-        module("Handover", ["Primitives"]),
-        module("MigrationRules", ["Primitives"]),
+        module("Core/MemcacheProtocol", ["Primitives", "CIntrinsics"]),
+        module("Core/Storage", ["Primitives", "CIntrinsics", algorithms]),
+        module("Core/HotKeys", ["Primitives", algorithms]),
+        module("Core/Placement", ["Primitives", "CXXHash", algorithms]),
+        module("Core/SWIM", ["Primitives", algorithms]),
+        module("Core/Coherence", ["Primitives", "CNear"]),
+        module("Core/Raft", ["Primitives"]),
+        module("Core/NearRegion", ["Primitives", "CNear"]),
+        module("Tools/TextFiles"),
+        module("Core/Handover", ["Primitives"]),
+        module("Tools/MigrationRules", ["Primitives"]),
         // Rank 3
         module(
-            "DataPlane",
+            "Core/DataPlane",
             [
                 "Primitives", "MemcacheProtocol", "Storage", "Coherence", "NearRegion", "Placement",
                 "Handover",
             ]),
-        module("ControlPlane", ["Primitives", "Placement", "SWIM", "Raft", algorithms]),
-        module("ClientLearning", ["Primitives", "Placement"]),
-        module("TLS", ["COpenSSL", "TextFiles"]),
+        module("Core/ControlPlane", ["Primitives", "Placement", "SWIM", "Raft", algorithms]),
+        module("Core/ClientLearning", ["Primitives", "Placement"]),
+        module("Node/TLS", ["COpenSSL", "TextFiles"]),
         // Rank 4
         module(
-            "Routing",
+            "Core/Routing",
             [
                 "Primitives", "MemcacheProtocol", "Storage", "Placement", "Coherence", "DataPlane",
                 "NearRegion", algorithms,
             ]),
         // Rank 5
         module(
-            "NodeTransport",
+            "Node/NodeTransport",
             [
                 "Primitives", "Storage", "Placement", "SWIM", "Raft", "Coherence", "ControlPlane",
                 "Routing", "TLS", "TextFiles", "Handover", "CLinux", "COpenSSL", logging,
             ], settings: switched),
         module(
-            "LoadGenerator",
+            "Tools/LoadGenerator",
             [
                 "Primitives", "MemcacheProtocol", "Placement", "TLS", "TextFiles", "CLinux",
                 "CIntrinsics", "CNearClient",
@@ -133,27 +139,28 @@ let package = Package(
             ]),
         // Rank 6
         module(
-            "NodeControl",
+            "Node/NodeControl",
             [
                 "Primitives", "MemcacheProtocol", "Storage", "HotKeys", "Placement", "SWIM", "Raft",
                 "Coherence", "ControlPlane", "ClientLearning", "Routing", "TLS", "NodeTransport",
                 "CLinux", logging,
             ], settings: switched),
         module(
-            "NodeMemory",
+            "Node/NodeMemory",
             ["Primitives", "Storage", "NearRegion", "NodeTransport", "CLinux", logging]),
         module(
-            "NodeViews",
+            "Node/NodeViews",
             [
                 "Primitives", "Storage", "HotKeys", "Placement", "Coherence", "MemcacheProtocol",
                 "ControlPlane", "NodeTransport", "CLinux",
             ]),
         module(
-            "Console", ["LoadGenerator", "Primitives", "TLS", "TextFiles", "CLinux", algorithms]),
-        module("KilnNear", ["CNearClient"]),
+            "Tools/Console",
+            ["LoadGenerator", "Primitives", "TLS", "TextFiles", "CLinux", algorithms]),
+        module("Clients/KilnNear", ["CNearClient"]),
         // Rank 7
         module(
-            "CacheNode",
+            "Node/CacheNode",
             [
                 "Primitives", "MemcacheProtocol", "Storage", "HotKeys", "Placement", "Raft",
                 "Coherence", "NearRegion", "DataPlane", "ControlPlane", "Routing", "TLS",
@@ -161,7 +168,7 @@ let package = Package(
                 "COpenSSL", "CIntrinsics", "Handover", "ClientLearning", logging,
             ]),
         module(
-            "Migration",
+            "Tools/Migration",
             ["MigrationRules", "Primitives", "MemcacheProtocol", "LoadGenerator", "Console"]),
         // Rank 8
         .target(
@@ -172,12 +179,13 @@ let package = Package(
                 .product(name: "NIOPosix", package: "swift-nio"),
                 logging,
             ],
+            path: "Sources/Node/Admin",
             resources: ["page.html", "style.css"].map { .embedInCode("Dashboard/\($0)") }
                 + ["tools", "charts", "hotkeys", "usage", "nodes", "page"].map {
                     .embedInCode("Dashboard/\($0).js")
                 },
             swiftSettings: unoptimised),
-        module("KilnNode", ["CacheNode", "NodeTransport", "NodeViews", logging]),
+        module("Node/KilnNode", ["CacheNode", "NodeTransport", "NodeViews", logging]),
         // Rank 9
         .executableTarget(
             name: "kiln",
@@ -186,7 +194,7 @@ let package = Package(
                 "Console", "HotKeys", "Placement", "Routing", "TLS", "TextFiles", "CLinux",
                 "Migration", argumentParser,
                 logging,
-            ], swiftSettings: unoptimised),
+            ], path: "Sources/Tools/kiln", swiftSettings: unoptimised),
         // Benchmarks
         .executableTarget(
             name: "kiln-micro",
@@ -264,7 +272,7 @@ let package = Package(
         // Writes a region as a node does. The Python tests of near clients also use it.
         .target(
             name: "ToyRegion", path: "Tests/Support/ToyRegion",
-            cSettings: [.headerSearchPath("../../../Sources/CNear/include")]),
+            cSettings: [.headerSearchPath("../../../Sources/Clients/CNear/include")]),
         tests("KilnNearTests", ["KilnNear", "ToyRegion"]),
         tests("LoadGeneratorTests", ["LoadGenerator", "Placement", "Primitives", "TextFiles"]),
         tests("ConsoleTests", ["Console", "LoadGenerator"]),

@@ -130,8 +130,9 @@ def from_c(program, *words):
 
 def build_reader(folder):
     """Compiles near_reads with the C library in it."""
-    includes = ["Sources/CNear/include", "Sources/CNearClient/include", "Tests/Support/ToyRegion/include"]
-    sources = ["Benchmarks/Peers/near_reads.c", "Sources/CNearClient/kiln_near.c",
+    includes = ["Sources/Clients/CNear/include", "Sources/Clients/CNearClient/include",
+                "Tests/Support/ToyRegion/include"]
+    sources = ["Benchmarks/Peers/near_reads.c", "Sources/Clients/CNearClient/kiln_near.c",
                "Tests/Support/ToyRegion/toy_region.c"]
     subprocess.run(["cc", "-O2", *(f"-I{folder}" for folder in includes), *sources, "-lmemcached",
                     "-lm", "-pthread", "-o", folder / "near_reads"], cwd=REPOSITORY, check=True)

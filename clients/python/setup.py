@@ -7,7 +7,7 @@ from setuptools import Extension, setup
 
 SOURCES = Path(__file__).resolve().parents[2] / "Sources"
 
-version = re.search(r'current = "(.*)"', (SOURCES / "CacheNode/KilnVersion.swift").read_text())
+version = re.search(r'current = "(.*)"', (SOURCES / "Node/CacheNode/KilnVersion.swift").read_text())
 assert version, "KilnVersion.swift has no version"
 setup(
     version=version[1],
@@ -16,7 +16,9 @@ setup(
         Extension(
             "kiln_near._near",
             ["kiln_near/_near.c"],
-            include_dirs=[str(SOURCES / name) for name in ("CNear/include", "CNearClient/include", "CNearClient")],
+            include_dirs=[
+                str(SOURCES / "Clients" / name) for name in ("CNear/include", "CNearClient/include", "CNearClient")
+            ],
             extra_compile_args=["-std=c11", "-O2", "-g0"],
             # One wheel for all releases of Python from 3.10 on.
             py_limited_api=True,

@@ -12,7 +12,7 @@ static uint64_t near_program_now(void);
 #define NEAR_LOAD(order, at) (near_program_pause(), near_load_##order(at))
 #define NEAR_NOW() (near_program_pause(), near_program_now())
 #define WORD_COPY
-#include "../../../Sources/CNear/include/near.h"
+#include "../../../Sources/Clients/CNear/include/near.h"
 
 struct near_program {
     ucontext_t caller, own;

@@ -14,7 +14,7 @@ from typing import NamedTuple
 
 from .waiting import wait_until
 
-_HEADER = Path(__file__).resolve().parents[3] / "Sources/CNear/include/near_layout.h"
+_HEADER = Path(__file__).resolve().parents[3] / "Sources/Clients/CNear/include/near_layout.h"
 _XXHASH = ctypes.CDLL("libxxhash.so.0")
 _XXHASH.XXH3_64bits.restype = ctypes.c_uint64
 _XXHASH.XXH3_64bits.argtypes = [ctypes.c_char_p, ctypes.c_size_t]

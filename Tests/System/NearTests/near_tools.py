@@ -16,7 +16,7 @@ from blackbox.near import NearNode
 from blackbox.servers import REPOSITORY
 from blackbox.waiting import wait_until
 
-INCLUDES = [f"-I{REPOSITORY / folder}" for folder in ("Sources/CNear/include", "Tests/Support/ToyRegion/include")]
+INCLUDES = [f"-I{REPOSITORY / folder}/include" for folder in ("Sources/Clients/CNear", "Tests/Support/ToyRegion")]
 TOY = REPOSITORY / "Tests/Support/ToyRegion/toy_region.c"
 
 #: The kinds of answers of the C library.

@@ -88,8 +88,8 @@ class Programs:
 
     def __init__(self, world: World, board: Board, folder: Path):
         reader = folder / "near_reader"
-        includes = [f"-I{REPOSITORY / name}" for name in ("Sources/CNear/include", "Sources/CNearClient/include")]
-        library = REPOSITORY / "Sources/CNearClient/kiln_near.c"
+        includes = [f"-I{REPOSITORY}/Sources/Clients/{name}/include" for name in ("CNear", "CNearClient")]
+        library = REPOSITORY / "Sources/Clients/CNearClient/kiln_near.c"
         subprocess.run(["cc", "-O2", *includes, READER, library, "-o", reader], check=True, timeout=60)
         self.board = board
         self.processes = [

@@ -8,7 +8,7 @@ import pytest
 from teeth import SWITCHES, shows
 from violations import Kind, Violation, kinds_in, kinds_line
 
-SOURCES = Path(__file__).resolve().parents[3] / "Sources/NodeTransport/UnsafeSwitches.swift"
+SOURCES = Path(__file__).resolve().parents[3] / "Sources/Node/NodeTransport/UnsafeSwitches.swift"
 #: Switches that break no promise.
 HARMLESS = {"forgive-at-once", "former-protocol", "few-versions", "follow-quickly"}
 

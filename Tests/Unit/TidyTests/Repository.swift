@@ -21,10 +21,10 @@ struct SourceFile: Sendable {
     /// True for a Swift file.
     var isSwift: Bool { path.hasSuffix(".swift") }
 
-    /// The file's module: the folder under Sources.
+    /// The file's module: its folder in one of the folders of Sources.
     var module: String? {
         let parts = path.split(separator: "/")
-        return parts.count > 2 && parts[0] == "Sources" ? String(parts[1]) : nil
+        return parts.count > 3 && parts[0] == "Sources" ? String(parts[2]) : nil
     }
 }
 

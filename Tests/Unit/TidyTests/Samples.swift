@@ -1,6 +1,6 @@
 extension Rule {
     private static func swift(_ module: String, _ text: String) -> SourceFile {
-        SourceFile(path: "Sources/\(module)/Sample.swift", text: text)
+        SourceFile(path: "Sources/Core/\(module)/Sample.swift", text: text)
     }
 
     /// Files that break the rule, one way each.
@@ -106,7 +106,7 @@ extension Rule {
                 Self.swift("DataPlane", "public import Storage\nimport MemcacheProtocol"),
                 Self.swift("Storage", "// import DataPlane\nlet text = \"import DataPlane\""),
                 SourceFile(path: "Tests/Unit/StorageTests/A.swift", text: "import DataPlane"),
-                SourceFile(path: "Sources/CLinux/shim.h", text: "#include <errno.h>"),
+                SourceFile(path: "Sources/C/CLinux/shim.h", text: "#include <errno.h>"),
             ]
         case .pureModulesImportNothingImpure:
             [

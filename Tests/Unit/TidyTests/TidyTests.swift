@@ -24,10 +24,17 @@ import Testing
 
     @Test func violationsNameTheirLine() {
         let file = SourceFile(
-            path: "Sources/Storage/A.swift",
+            path: "Sources/Core/Storage/A.swift",
             text: "/* a\n */\nlet s = \"\"\"\n  x\n  \"\"\"\nprint(1)")
         let violations = Rule.pureModulesPrintNothing.violations(in: file)
-        #expect(violations == ["Sources/Storage/A.swift:6: Storage is pure and uses print("])
+        #expect(violations == ["Sources/Core/Storage/A.swift:6: Storage is pure and uses print("])
+    }
+
+    /// `MigrationRules` is pure too, but belongs to a tool.
+    @Test func coreHasThePureModulesOfANode() {
+        let core = Repository.files.filter { $0.path.hasPrefix("Sources/Core/") }
+        let pure = Modules.ranks.keys.filter { Modules.isPure($0) && $0 != "MigrationRules" }
+        #expect(Set(core.compactMap(\.module)) == Set(pure))
     }
 
     @Test func typesAreSmall() {
@@ -38,7 +45,7 @@ import Testing
         func file(_ head: String, lines: Int) -> SourceFile {
             let body = String(repeating: "    func f() {}\n", count: lines - 2)
             return SourceFile(
-                path: "Sources/Routing/A.swift", text: "\(head) {\n\(body)}\nlet x = 1")
+                path: "Sources/Core/Routing/A.swift", text: "\(head) {\n\(body)}\nlet x = 1")
         }
         let files = [
             file("public struct A: ~Copyable", lines: 400), file("extension A", lines: 400),
@@ -52,7 +59,8 @@ import Testing
     @Test func theScanSeesTheRepository() {
         let paths = Set(Repository.files.map(\.path))
         for path in [
-            "Package.swift", "Sources/kiln/Kiln.swift", "Tests/Unit/TidyTests/TidyTests.swift",
+            "Package.swift", "Sources/Tools/kiln/Kiln.swift",
+            "Tests/Unit/TidyTests/TidyTests.swift",
         ] {
             #expect(paths.contains(path), "\(path) was not read from \(Repository.root)")
         }
