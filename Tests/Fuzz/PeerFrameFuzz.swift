@@ -139,7 +139,7 @@ private func checkHandOff(_ payload: UnsafeRawBufferPointer) {
 /// Returns the end of the header, and of each element after it.
 private func elementEnds(_ header: HandOffHeader, _ payload: UnsafeRawBufferPointer) -> [Int] {
     // Kind, lengths and version.
-    let leastBytes = header.isShort ? 4 : HandOffElement.headerBytes
+    let leastBytes = 4
     var reader = HandOffReader(header, written: Instant(nanoseconds: 1))
     var end = header.count
     var ends = [end]
@@ -156,7 +156,7 @@ private func elementEnds(_ header: HandOffHeader, _ payload: UnsafeRawBufferPoin
                     && element.value.lowerBound == element.key.upperBound
                     && element.value.upperBound <= payload.count,
                 "\(element) lies outside of \(end)..<\(payload.count)")
-            checkWriting(element, payload, isShort: header.isShort)
+            checkWriting(element, payload)
             end = element.value.upperBound
             ends.append(end)
         }
@@ -166,12 +166,12 @@ private func elementEnds(_ header: HandOffHeader, _ payload: UnsafeRawBufferPoin
 /// Checks that an element without an item survives writing and reading; items are written from a
 /// store.
 private func checkWriting(
-    _ element: HandOffElement, _ payload: UnsafeRawBufferPointer, isShort: Bool
+    _ element: HandOffElement, _ payload: UnsafeRawBufferPointer
 ) {
     let key = Array(payload[element.key])
     let version = element.attributes.version.value
     var writer = ByteWriter(capacity: 512)
-    var elements = HandOffWriter(isShort: isShort)
+    var elements = HandOffWriter()
     switch element.kind {
     case .item: return
     case .removed: elements.append(removed: key, to: &writer)
@@ -183,7 +183,7 @@ private func checkWriting(
     var end = 0
     let again = HandOffElement(
         writer.unsafeBytes.bytes, at: &end, written: Instant(nanoseconds: 1),
-        after: isShort ? 0 : nil)
+        after: 0)
     guard let again, end == writer.count else {
         preconditionFailure("\(element) does not read what it was written as")
     }

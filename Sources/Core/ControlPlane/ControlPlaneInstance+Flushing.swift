@@ -34,40 +34,10 @@ struct FlushQueue: Sendable {
 
 extension ControlPlaneInstance {
     mutating func flush(
-        _ prefix: [UInt8], _ ticket: UInt64, _ topology: Topology, at now: Instant,
-        _ effects: inout [Effect]
+        _ prefix: [UInt8], _ ticket: UInt64, at now: Instant, _ effects: inout [Effect]
     ) {
-        if let refusal = refusal(ofFlushesBy: topology) {
-            return effects.append(.answered(ticket: ticket, .refused(refusal)))
-        }
         flushes.waiting.append(FlushQueue.Job(prefix: prefix, ticket: ticket))
         proposeFlushes(at: now, &effects)
-    }
-
-    /// Returns the reason to refuse prefix flushes; nil if every member supports them.
-    ///
-    /// A member on an older release would keep serving flushed items. A member that has just
-    /// restarted also causes a refusal, because its release may have changed.
-    func refusal(ofFlushesBy topology: Topology) -> Answer.Refusal? {
-        refusal(unlessAllOf: topology, speak: settings.prefixFlushVersion)
-    }
-
-    /// Returns the reason to refuse a request that needs every member to support `version`.
-    func refusal(unlessAllOf topology: Topology, speak version: UInt16) -> Answer.Refusal? {
-        var refusal: Answer.Refusal?
-        for member in topology.members {
-            // Some near node may always be restarting, so check the version of both its processes.
-            guard let known = member.id == id ? swim.myself : swim.member(member.id),
-                known.bootID == member.bootID || member.isNear && member.protocolVersion >= version
-            else {
-                refusal = .memberReturning
-                continue
-            }
-            guard known.metadata.protocolVersion >= version else {
-                return .formerRelease
-            }
-        }
-        return refusal
     }
 
     /// Proposes the queued flushes, unless it is too soon.

@@ -5,31 +5,9 @@ import Primitives
 import SWIM
 
 extension ControlPlaneInstance {
-    /// Returns the reason why the cluster cannot follow a function now, or nil if it can.
-    public func refusalToFollow(_ topology: Topology) -> Answer.Refusal? {
-        guard topology.followMode == .on, settings.movesItems else { return .notFollowing }
-        // A node of an older release stops at the first command, even before it is a member.
-        guard !swim.members.contains(where: { $0.status.isLive && !canFollow($0) }) else {
-            return .formerRelease
-        }
-        return refusal(unlessAllOf: topology, speak: settings.clientHashingVersion)
-    }
-
-    /// Returns the reason to refuse a change of the follow mode, or nil if there is none.
-    func refusal(of mode: FollowMode, _ topology: Topology) -> Answer.Refusal? {
-        guard mode != .off else { return nil }
-        guard topology.placement.mayFollow else { return .notFollowing }
-        guard mode == .on else { return nil }
-        return refusal(unlessAllOf: topology, speak: settings.clientHashingVersion)
-    }
-
-    /// Returns true if a node's release cannot read the table, so that it must not be a member.
-    func isTooOld(_ known: SWIMInstance.Member) -> Bool {
-        !canFollow(known) && state.topology?.placement.followsClients == true
-    }
-
-    private func canFollow(_ known: SWIMInstance.Member) -> Bool {
-        known.metadata.protocolVersion >= settings.clientHashingVersion
+    /// Returns true if the cluster may adopt a function.
+    func mayFollow(_ topology: Topology) -> Bool {
+        topology.followMode == .on && settings.movesItems
     }
 
     /// Records that this node has renewed its items, and tells the leader at once.

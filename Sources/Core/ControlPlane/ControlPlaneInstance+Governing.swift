@@ -162,8 +162,7 @@ extension ControlPlaneInstance {
             else { continue }
             member.weight = weight(of: member, topology)
             member.heirOf = heritage(of: member, topology)
-            // An outdated table may lack a member whose release does not support inheritance, or
-            // not show that this node's address must forget its items first.
+            // An outdated table may not show that this node's address must forget its items first.
             if appliedIndex < leaderState?.inheritedIndex ?? 0 { continue }
             member.restartedInPlace =
                 leaderState?.restarts.isInPlace(member, topology, at: now) == true
@@ -188,25 +187,26 @@ extension ControlPlaneInstance {
         return nil
     }
 
-    /// Returns the boot ID of the process from which a member inherited its items.
+    /// Returns the boot ID of the process from which a member inherited its items, or 0.
     ///
-    /// The result is 0 if nothing was inherited. It is also 0 if any member's release does not
-    /// support inheritance, because all members must compute the same routing table. The value
-    /// never changes after admission, because a node on an older release that joins later would not
-    /// notice the change, and its epochs would diverge.
+    /// The value never changes after admission.
     private func heritage(of member: Member, _ topology: Topology) -> UInt64 {
-        if let present = topology.members.first(where: { $0.id == member.id }),
-            present.bootID == member.bootID
-        {
-            return present.heirOf
-        }
-        let isUnderstood = topology.members.allSatisfy { other in
+        topology.members.first { $0.id == member.id && $0.bootID == member.bootID }?.heirOf
+            ?? member.heirOf
+    }
+
+    /// Returns true if a node's release is too old for it to be a member.
+    func isTooOld(_ known: SWIMInstance.Member) -> Bool {
+        known.metadata.protocolVersion < settings.oldestVersion
+    }
+
+    /// Returns true if every member's release has the feature of a protocol version.
+    public func supports(_ version: UInt16) -> Bool {
+        state.topology?.members.allSatisfy { member in
             // After a full restart, SWIM may not know a member that has not returned yet.
-            let known = other.id == id ? swim.myself : swim.member(other.id)
-            let version = known?.metadata.protocolVersion ?? other.protocolVersion
-            return version >= settings.heritageVersion
-        }
-        return isUnderstood ? member.heirOf : 0
+            let known = member.id == id ? swim.myself : swim.member(member.id)
+            return known?.metadata.protocolVersion ?? member.protocolVersion >= version
+        } ?? false
     }
 
     /// Returns true if a node is ready to be added to the routing table.

@@ -115,10 +115,7 @@ extension ControlPlaneInstance {
             self.promisedLease?.end = max(promisedLease.end, end)
             return
         }
-        // A leader on an older release reports no flush number, so wait for its commit index
-        // instead. A node that has never served need not wait, because it has no stale items.
-        let index = response.latestFlush ?? (hasServed ? response.commitIndex : 0)
-        promisedLease = PromisedLease(end: end, index: index)
+        promisedLease = PromisedLease(end: end, index: response.latestFlush)
     }
 
     /// Activates a lease that was granted earlier, once this node knows all preceding flushes.
@@ -133,7 +130,6 @@ extension ControlPlaneInstance {
             promisedLease = promise
             return
         }
-        hasServed = true
         lease.end = promise.end
         effects.append(.leaseChanged(lease))
         // Only a node with the latest table gets a lease, so this node has caught up.

@@ -22,26 +22,16 @@ extension ControlPlaneInstance {
         switch request {
         case .flush: command = .flush
         case .flushPrefix(let prefix):
-            return flush(prefix, ticket, topology, at: now, &effects)
+            return flush(prefix, ticket, at: now, &effects)
         case .renew: command = .renew
-        case .answer(let softly):
-            // An older release would drop the setting from its snapshots.
-            if softly,
-                let reason = refusal(unlessAllOf: topology, speak: settings.outageAnswersVersion)
-            {
-                return refuse(reason)
-            }
-            command = .answer(softly: softly)
+        case .answer(let softly): command = .answer(softly: softly)
         case .followMode(let mode):
-            if let reason = refusal(of: mode, topology) { return refuse(reason) }
+            guard mode == .off || topology.placement.mayFollow else { return refuse(.notFollowing) }
             command = .followMode(mode)
         case .follow(let function, let homes):
-            if let reason = refusalToFollow(topology) { return refuse(reason) }
+            guard mayFollow(topology) else { return refuse(.notFollowing) }
             command = .follow(function, homes)
-        case .afterOutage(let setting):
-            let reason = refusal(unlessAllOf: topology, speak: settings.clientHashingVersion)
-            if let reason, setting != .keep { return refuse(reason) }
-            command = .afterOutage(setting)
+        case .afterOutage(let setting): command = .afterOutage(setting)
         case .split(let mark): command = .split(mark)
         case .replicate(let mark, let replicas): command = .replicate(mark, replicas)
         case .pin(let pin): command = .pin(pin)
@@ -187,15 +177,7 @@ extension ControlPlaneInstance {
             request.flush.map { $0 <= news.spreadFlush } ?? (request.epoch <= news.spreadEpoch)
         }
         for request in spreading where isSpread(request) {
-            // Check the releases again, because a member may have restarted with an older one since
-            // the flush was requested.
-            let isDone =
-                request.flush == nil
-                || state.topology.map { refusal(ofFlushesBy: $0) == nil } ?? false
-            effects.append(
-                .answered(
-                    ticket: request.ticket,
-                    isDone ? .done(epoch: request.epoch) : .incomplete(epoch: request.epoch)))
+            effects.append(.answered(ticket: request.ticket, .done(epoch: request.epoch)))
         }
         spreading.removeAll { isSpread($0) }
     }

@@ -115,8 +115,6 @@ public struct ControlPlaneInstance: Sendable {
     var leaselessSince: Instant
     /// A lease that takes effect once this node knows the flushes that it missed.
     var promisedLease: PromisedLease?
-    /// True once this process has had a lease, or if it inherited a previous process's items.
-    var hasServed: Bool
 
     /// This node, as advertised to others.
     let member: Member
@@ -230,7 +228,6 @@ public struct ControlPlaneInstance: Sendable {
         member.protocolVersion = settings.protocolVersion
         self.member = member
         self.knownFlush = knownFlush
-        hasServed = member.heirOf != 0
         leaselessSince = now
         self.start = start
         self.settings = settings

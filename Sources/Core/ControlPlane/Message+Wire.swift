@@ -80,8 +80,8 @@ extension LeaseRequest: ProtobufMessage {
         try fields.varint(3, &installedEpoch)
         try fields.varint(4, &settledEpoch)
         try fields.bool(5, &mayVote)
-        // Write these fields even if they are 0, because missing fields identify an older release
-        // without prefix flushes.
+        // Write these fields even if they are 0, because 0.2.0 takes missing ones for an older
+        // release without prefix flushes.
         var (known, swept) = (Optional(knownFlush), Optional(sweptFlush))
         try fields.varint(6, &known)
         try fields.varint(7, &swept)
@@ -117,7 +117,10 @@ extension LeaseResponse: ProtobufMessage {
         try fields.varint(7, &commitIndex)
         try fields.varint(8, &spreadFlush)
         try fields.varint(9, &sweptFlush)
-        try fields.varint(10, &latestFlush)
+        // Written even if it is 0, because 0.2.0 takes a missing field for an older leader.
+        var latest = Optional(latestFlush)
+        try fields.varint(10, &latest)
+        latestFlush = latest ?? 0
         try fields.bool(40, &isRestartNoted)
     }
 }

@@ -89,11 +89,11 @@ public struct LeaseRequest: Equatable, Sendable {
     public var settledEpoch: UInt64
     /// True if the node has a disk and could vote.
     public var mayVote: Bool
-    /// The latest prefix flush that all of the node's shards know; `.max` for an older release.
+    /// The latest prefix flush that all of the node's shards know.
     public var knownFlush: UInt64 = 0
     /// The latest prefix flush whose items the node has removed.
     public var sweptFlush: UInt64 = 0
-    /// True if the node has a disk and may vote once it has caught up; older releases omit it.
+    /// True if the node has a disk and may vote once it has caught up.
     public var willVote = false
     /// The epoch of the latest renewal for a crossing that the node has completed.
     public var renewedEpoch: UInt64 = 0
@@ -124,8 +124,8 @@ public struct LeaseResponse: Equatable, Sendable {
     public var spreadFlush: UInt64 = 0
     /// The latest prefix flush whose items all members have removed.
     public var sweptFlush: UInt64 = 0
-    /// An upper bound on the numbers of completed flushes; nil from a leader of an older release.
-    public var latestFlush: UInt64?
+    /// An upper bound on the numbers of completed flushes.
+    public var latestFlush: UInt64 = 0
     /// True if the leader knows that the node will restart, and is proposing no hand-off for it.
     public var isRestartNoted = false
 }

@@ -64,10 +64,6 @@ public enum Answer: Equatable, Sendable {
         case memberAlive
         /// The node belongs to no cluster yet.
         case noCluster
-        /// A member runs an older release that does not support the request.
-        case formerRelease
-        /// This node or another member has just restarted, so a member's release is not known yet.
-        case memberReturning
         /// The follow mode is not `on`, or the placement is one that never follows the clients.
         case notFollowing
     }

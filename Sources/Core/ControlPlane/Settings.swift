@@ -77,16 +77,8 @@ public struct ControlPlaneSettings: Equatable, Sendable {
     public var flushMemoryMilliseconds = 10_000
     /// The newest peer protocol version that this node supports.
     public var protocolVersion: UInt16 = 1
-    /// The first protocol version that supports prefix flushes.
-    public var prefixFlushVersion: UInt16 = 1
-    /// The first protocol version that supports inheriting a previous process's items.
-    public var heritageVersion: UInt16 = 1
-    /// The first protocol version that supports soft answers.
-    public var outageAnswersVersion: UInt16 = 1
-    /// The first protocol version that can place keys by the clients' hash.
-    public var clientHashingVersion: UInt16 = 1
-    /// The first protocol version that supports restarts in place.
-    public var restartVersion: UInt16 = 1
+    /// The oldest version that a node must support to be admitted.
+    public var oldestVersion: UInt16 = 1
     /// The timeout of a client's or operator's request, in milliseconds.
     public var requestMilliseconds = 5_000
     /// Milliseconds that a leaving node gets to hand off its items; 0 leaves without hand-offs.

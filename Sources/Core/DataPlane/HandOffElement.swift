@@ -1,4 +1,4 @@
-// The wire format of one key in a hand-off. The short form is:
+// The wire format of one key in a hand-off:
 //
 //   UInt8   kind minus 1 in the low 2 bits, and a mask of the optional fields above them
 //   UInt8   key length
@@ -8,15 +8,8 @@
 //           [fill lease]
 //   key, value
 //
-// That is about 7 bytes of overhead. Nodes older than peer protocol 5 read only the wide form:
-//
-//   UInt8   kind               UInt8   mask of the optional fields
-//   UInt8   lease state        UInt8   key length
-//   UInt32  value length
-//   UInt64  version (for a fence, its token)
-//   [flags 4] [nanoseconds left 8] [client CAS 8] [fence 8] [fill lease 8], key, value
-//
-// All integers are little-endian. Protocol Buffers would take more CPU time than copying the data.
+// That is about 7 bytes of overhead. Protocol Buffers would take more CPU time than copying the
+// data.
 import Primitives
 import Storage
 
@@ -54,8 +47,6 @@ struct HandOffElement {
         static let all: Fields = [.flags, .expiry, .clientCAS, .fence, .lease, .wasRead]
     }
 
-    static let headerBytes = 16
-
     var kind: Kind
     var attributes = ItemAttributes(version: Version(value: 0))
     var lease: Lease?
@@ -73,14 +64,12 @@ extension HandOffElement {
     ///   - bytes: The received message.
     ///   - position: The offset of the element.
     ///   - moment: The time at which the message was written, on the reader's clock.
-    ///   - previous: The previous element's version in the short form, or nil for the wide form.
+    ///   - previous: The previous element's version.
     init?(
-        _ bytes: RawSpan, at position: inout Int, written moment: Instant, after previous: UInt64?
+        _ bytes: RawSpan, at position: inout Int, written moment: Instant, after previous: UInt64
     ) {
-        var numbers = HandOffNumbers(bytes: bytes, position: position, isShort: previous != nil)
-        let read =
-            if let previous { numbers.shortHead(after: previous) } else { numbers.wideHead() }
-        guard let head = read, head.fields.isSubset(of: .all),
+        var numbers = HandOffNumbers(bytes: bytes, position: position)
+        guard let head = numbers.head(after: previous), head.fields.isSubset(of: .all),
             head.kind == .item || head.fields.isEmpty,
             head.kind == .item || head.valueCount == 0, head.keyCount <= 250
         else { return nil }
@@ -93,7 +82,7 @@ extension HandOffElement {
         attributes.version = Version(value: head.version)
         attributes.state = ItemState(rawValue: head.state & 7)
         wasRead = head.fields.contains(.wasRead)
-        guard let flags = numbers.next(.flags, of: head, bytes: 4),
+        guard let flags = numbers.next(.flags, of: head),
             let left = numbers.next(.expiry, of: head),
             let clientCAS = numbers.next(.clientCAS, of: head),
             let fence = numbers.next(.fence, of: head), let lease = numbers.next(.lease, of: head),
@@ -102,7 +91,7 @@ extension HandOffElement {
         attributes.flags = UInt32(truncatingIfNeeded: flags)
         if flags & Self.binaryKeyMark != 0 { attributes.state.insert(.binaryKey) }
         if head.fields.contains(.expiry) {
-            attributes.expiry = Self.expiry(left, isShort: previous != nil, since: moment)
+            attributes.expiry = Self.expiry(left, since: moment)
         }
         attributes.clientCAS = clientCAS
         attributes.fence = fence
@@ -117,23 +106,17 @@ extension HandOffElement {
     }
 
     /// The bit that marks a key sent in base64, placed just above the client's 32 flag bits.
-    ///
-    /// The fixed-width encoding has no space for this bit, and older releases ignore it in the
-    /// varint encoding.
     private static let binaryKeyMark: UInt64 = 1 << 32
 
     /// Returns an item's flags as they are encoded in a message.
-    static func flags(of attributes: ItemAttributes, isShort: Bool) -> UInt64 {
-        let isMarked = isShort && attributes.state.contains(.binaryKey)
+    static func flags(of attributes: ItemAttributes) -> UInt64 {
+        let isMarked = attributes.state.contains(.binaryKey)
         return UInt64(attributes.flags) | (isMarked ? binaryKeyMark : 0)
     }
 
-    /// Converts a remaining time to live to an expiry.
-    ///
-    /// `left` is in milliseconds if `isShort` is true, and in nanoseconds otherwise.
-    private static func expiry(_ left: UInt64, isShort: Bool, since moment: Instant) -> Expiry {
-        let unit: Int64 = isShort ? 1_000_000 : 1
-        let (time, isTooLong) = Int64(bitPattern: left).multipliedReportingOverflow(by: unit)
+    /// Converts a remaining time to live, in milliseconds, to an expiry.
+    private static func expiry(_ left: UInt64, since moment: Instant) -> Expiry {
+        let (time, isTooLong) = Int64(bitPattern: left).multipliedReportingOverflow(by: 1_000_000)
         let (end, isBeyond) = moment.nanoseconds.addingReportingOverflow(time)
         return Expiry(notAfter: Instant(nanoseconds: isTooLong || isBeyond ? .max : end))
     }
@@ -152,38 +135,19 @@ private struct HandOffNumbers: ~Escapable {
 
     private let bytes: RawSpan
     private(set) var position: Int
-    private let isShort: Bool
 
     @_lifetime(copy bytes)
-    init(bytes: RawSpan, position: Int, isShort: Bool) {
+    init(bytes: RawSpan, position: Int) {
         self.bytes = bytes
         self.position = position
-        self.isShort = isShort
     }
 
     /// The number of bytes not yet read.
     var left: Int { bytes.byteCount - position }
 
     /// Reads an optional field, or returns 0 if the element does not have it.
-    mutating func next(
-        _ field: HandOffElement.Fields, of head: Head, bytes count: Int = 8
-    ) -> UInt64? {
-        head.fields.contains(field) ? next(bytes: count) : 0
-    }
-
-    /// Reads a varint if `isShort` is true, and otherwise an integer of `count` bytes.
-    private mutating func next(bytes count: Int) -> UInt64? {
-        guard !isShort else { return varint() }
-        guard left >= count else { return nil }
-        defer { position += count }
-        guard count == 8 else {
-            return UInt64(
-                UInt32(
-                    littleEndian: bytes.unsafeLoadUnaligned(
-                        fromByteOffset: position, as: UInt32.self)))
-        }
-        return UInt64(
-            littleEndian: bytes.unsafeLoadUnaligned(fromByteOffset: position, as: UInt64.self))
+    mutating func next(_ field: HandOffElement.Fields, of head: Head) -> UInt64? {
+        head.fields.contains(field) ? varint() : 0
     }
 
     private mutating func byte() -> UInt8? {
@@ -202,17 +166,7 @@ private struct HandOffNumbers: ~Escapable {
         return nil
     }
 
-    mutating func wideHead() -> Head? {
-        guard let first = next(bytes: 8), let version = next(bytes: 8),
-            let kind = HandOffElement.Kind(rawValue: UInt8(truncatingIfNeeded: first))
-        else { return nil }
-        return Head(
-            kind: kind, fields: .init(rawValue: UInt8(truncatingIfNeeded: first >> 8)),
-            state: UInt8(truncatingIfNeeded: first >> 16), keyCount: Int(first >> 24 & 0xFF),
-            valueCount: Int(first >> 32), version: version)
-    }
-
-    mutating func shortHead(after previous: UInt64) -> Head? {
+    mutating func head(after previous: UInt64) -> Head? {
         guard let first = byte(), let kind = HandOffElement.Kind(rawValue: first & 3 + 1),
             let keyCount = byte(), let sizes = varint(), sizes >> 3 <= UInt32.max,
             let distance = varint()

@@ -50,29 +50,21 @@ public struct HandOffHeader: Equatable, Sendable {
     public var attempt: UInt32
     /// The message's sequence number within the attempt.
     public var number: UInt64
-    /// True if the elements use the compact varint encoding, which requires peer protocol 5 or
-    /// later.
-    public var isShort = false
-    /// True if the source knows which keys have changed since it took over the arcs.
-    ///
-    /// An ``Kind/open`` message has no elements, so it reuses the ``isShort`` bit for this.
-    public var knowsChanges: Bool {
-        get { kind == .open && isShort }
-        set { isShort = newValue }
-    }
+    /// True if the source of an ``Kind/open`` message knows which keys have changed since it took
+    /// over the arcs.
+    public var knowsChanges = false
 
     /// The number of the newest prefix flush that the sender knows of, or nil if the message has
     /// none.
     ///
     /// The source sends the newest flush that its shard knew of when it wrote the elements. The
-    /// target replies with the newest flush known to all its shards. Older releases never send this
-    /// field, so prefix flushes are disabled while they are in the cluster.
+    /// target replies with the newest flush known to all its shards.
     public var knownFlush: UInt64?
     /// The encoded size of this header.
     public var count: Int { knownFlush == nil ? Self.byteCount : Self.longByteCount }
 
-    /// The bit in the header's first byte that encodes ``isShort``.
-    private static let shortMark: UInt64 = 0x80
+    /// The bit in the header's first byte for ``knowsChanges``; all elements have it, too.
+    private static let mark: UInt64 = 0x80
     /// The bit that is set if the header includes ``knownFlush``, placed above the stream count.
     private static let flushMark: UInt64 = 1 << 31
 
@@ -94,7 +86,7 @@ public struct HandOffHeader: Equatable, Sendable {
     public func answer(_ kind: Kind, knownFlush: UInt64 = 0) -> HandOffHeader {
         var answer = self
         answer.kind = kind
-        answer.isShort = false
+        answer.knowsChanges = false
         if self.knownFlush != nil { answer.knownFlush = knownFlush }
         return answer
     }
@@ -103,7 +95,7 @@ public struct HandOffHeader: Equatable, Sendable {
     public func encode(into writer: inout ByteWriter) {
         writer.reserve(count)
         // A hand-off ID is an epoch, so it has at most 26 bits.
-        let mark = isShort ? Self.shortMark : 0
+        let mark = knowsChanges || kind == .elements ? Self.mark : 0
         writer.appendReserved(word: UInt64(kind.rawValue) | mark | id << 8, length: 8)
         let streams = UInt64(stream) | UInt64(streamCount) << 16
         writer.appendReserved(
@@ -120,10 +112,10 @@ public struct HandOffHeader: Equatable, Sendable {
             UInt64(littleEndian: bytes.unsafeLoadUnaligned(fromByteOffset: offset, as: UInt64.self))
         }
         let (first, second) = (word(0), word(8))
-        let (mark, kind) = (first & Self.shortMark, Kind(rawValue: UInt8(first & 0x7F)))
+        let (mark, kind) = (first & Self.mark, Kind(rawValue: UInt8(first & 0x7F)))
         guard let kind else { return nil }
         self.kind = kind
-        isShort = mark != 0
+        knowsChanges = kind == .open && mark != 0
         id = first >> 8
         stream = Int(second & 0xFFFF)
         streamCount = Int(second >> 16 & 0x7FFF)

@@ -24,8 +24,8 @@ public struct HandOffReader {
     public let header: HandOffHeader
     private let moment: Instant
     private var position: Int
-    /// The previous element's version, or nil if the message does not delta-encode versions.
-    private var version: UInt64?
+    /// The previous element's version, from which the next one is encoded as a difference.
+    private var version: UInt64 = 0
     private(set) var element: HandOffElement?
     private(set) var hash = KeyHash(value: 0)
 
@@ -38,7 +38,6 @@ public struct HandOffReader {
         self.header = header
         self.moment = moment
         position = header.count
-        version = header.isShort ? 0 : nil
     }
 
     /// Advances to the next element and returns its destination.
@@ -46,7 +45,7 @@ public struct HandOffReader {
         guard position < bytes.byteCount else { return .end }
         element = HandOffElement(bytes, at: &position, written: moment, after: version)
         guard let element else { return .unreadable }
-        if version != nil { version = element.attributes.version.value }
+        version = element.attributes.version.value
         let key = bytes.extracting(element.key)
         switch element.kind {
         case .fenceFloor: return .all

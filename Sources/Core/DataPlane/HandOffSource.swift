@@ -94,7 +94,7 @@ public struct HandOffSource: Sendable {
     /// `isAhead` is true while sending is paused until the target learns of a newer flush.
     private var (targetFlush, isAhead): (UInt64, Bool) = (0, false)
     /// The writer for the message being built.
-    private var elements = HandOffWriter(isShort: false)
+    private var elements = HandOffWriter()
 
     /// The number of items sent, including resends.
     public private(set) var itemCount: UInt64 = 0
@@ -186,8 +186,8 @@ public struct HandOffSource: Sendable {
 
     /// Appends the next message, if there is anything to send.
     mutating func compose(
-        _ store: inout Store, _ fills: inout FillLeases, _ changes: ChangeMemory, isShort: Bool,
-        knownFlush: UInt64?, awaitedFlush: UInt64, at now: Instant, into writer: inout ByteWriter
+        _ store: inout Store, _ fills: inout FillLeases, _ changes: ChangeMemory,
+        knownFlush: UInt64, awaitedFlush: UInt64, at now: Instant, into writer: inout ByteWriter
     ) -> Step {
         let silence = now.nanoseconds - lastMessage.nanoseconds
         switch phase {
@@ -195,7 +195,7 @@ public struct HandOffSource: Sendable {
         case .opening:
             guard isAsked || silence >= Self.pollNanoseconds else { return .idle }
             lastMessage = now
-            open(changes, isShort: isShort, &writer)
+            open(changes, &writer)
             return .composed
         case .sending, .closing: break
         }
@@ -211,9 +211,9 @@ public struct HandOffSource: Sendable {
         var message = Sent(number: number + 1, bytes: 0, bucket: bucket, isHot: isHotScan)
         number += 1
         var header = header(.elements)
-        (header.isShort, header.knownFlush) = (isShort, knownFlush)
+        header.knownFlush = knownFlush
         header.encode(into: &writer)
-        elements = HandOffWriter(isShort: isShort)
+        elements = HandOffWriter()
         let end = start + Self.messageBytes
         // Changed keys wait until the scan finishes, so that a frequently changed key is sent once.
         // Each large item fills a message, so large items and changed keys take turns going first.
@@ -243,14 +243,11 @@ public struct HandOffSource: Sendable {
     }
 
     /// Asks whether the target is ready, or sends the changed keys if the target asked for them.
-    private mutating func open(
-        _ changes: ChangeMemory, isShort: Bool, _ writer: inout ByteWriter
-    ) {
+    private mutating func open(_ changes: ChangeMemory, _ writer: inout ByteWriter) {
         let known = inheritedSince.flatMap { changes.keys(since: $0) }
         guard isAsked else {
             var question = header(.open)
-            // Set this bit only if `isShort` is true, because older nodes would not understand it.
-            question.knowsChanges = isShort && known != nil
+            question.knowsChanges = known != nil
             return question.encode(into: &writer)
         }
         isAsked = false

@@ -8,16 +8,10 @@ struct HandOffWriter {
     /// writes.
     private static let headLimit = 80
 
-    /// True if numbers are encoded as varints; see ``HandOffHeader/isShort``.
-    private let isShort: Bool
     /// The previous element's version.
     private var version: UInt64 = 0
     /// The number of elements written so far.
     private(set) var count = 0
-
-    init(isShort: Bool) {
-        self.isShort = isShort
-    }
 
     /// Appends the current state of an item.
     mutating func append(
@@ -26,7 +20,7 @@ struct HandOffWriter {
     ) {
         let (key, value) = (item.keyBytes, item.valueBytes)
         var fields: HandOffElement.Fields = []
-        let flags = HandOffElement.flags(of: attributes, isShort: isShort)
+        let flags = HandOffElement.flags(of: attributes)
         if flags != 0 { fields.insert(.flags) }
         let left = attributes.expiry.nanosecondsLeft(at: now)
         if left != nil { fields.insert(.expiry) }
@@ -38,16 +32,16 @@ struct HandOffWriter {
         appendHead(
             .item, fields, attributes.state, key.count, value.count, attributes.version.value,
             to: &writer)
-        if flags != 0 { put(flags, bytes: 4, &writer) }
+        if flags != 0 { put(flags, &writer) }
         if let left {
             // Round down, so that the time to live is never extended.
-            put(UInt64(bitPattern: isShort ? max(0, left) / 1_000_000 : left), bytes: 8, &writer)
+            put(UInt64(max(0, left) / 1_000_000), &writer)
         }
-        if attributes.clientCAS != 0 { put(attributes.clientCAS, bytes: 8, &writer) }
-        if attributes.fence != 0 { put(attributes.fence, bytes: 8, &writer) }
+        if attributes.clientCAS != 0 { put(attributes.clientCAS, &writer) }
+        if attributes.fence != 0 { put(attributes.fence, &writer) }
         if let lease {
             let word = UInt64(lease.millisecondsLeft) | UInt64(min(lease.timeouts, 255)) << 32
-            put(word, bytes: 8, &writer)
+            put(word, &writer)
         }
         writer.appendReserved(key.bytes)
         writer.appendReserved(value.bytes)
@@ -56,7 +50,7 @@ struct HandOffWriter {
     /// Appends an element saying that a key has no item.
     mutating func append(removed key: [UInt8], to writer: inout ByteWriter) {
         writer.reserve(Self.headLimit + key.count)
-        appendHead(.removed, [], [], key.count, 0, isShort ? version : 0, to: &writer)
+        appendHead(.removed, [], [], key.count, 0, version, to: &writer)
         writer.appendReserved(key.span.bytes)
     }
 
@@ -78,23 +72,15 @@ struct HandOffWriter {
         _ keyCount: Int, _ valueCount: Int, _ version: UInt64, to writer: inout ByteWriter
     ) {
         count += 1
-        guard isShort else {
-            let first =
-                UInt64(kind.rawValue) | UInt64(fields.rawValue) << 8 | UInt64(state.rawValue) << 16
-                | UInt64(keyCount) << 24 | UInt64(valueCount) << 32
-            writer.appendReserved(word: first, length: 8)
-            return writer.appendReserved(word: version, length: 8)
-        }
         let first = UInt64(kind.rawValue - 1 | fields.rawValue << 2) | UInt64(keyCount) << 8
         writer.appendReserved(word: first, length: 2)
-        put(UInt64(valueCount) << 3 | UInt64(state.rawValue & 7), bytes: 8, &writer)
-        put(ZigZag.encode(Int64(bitPattern: version &- self.version)), bytes: 8, &writer)
+        put(UInt64(valueCount) << 3 | UInt64(state.rawValue & 7), &writer)
+        put(ZigZag.encode(Int64(bitPattern: version &- self.version)), &writer)
         self.version = version
     }
 
-    /// Appends a varint if `isShort` is true, and otherwise an integer of `count` bytes.
-    private func put(_ number: UInt64, bytes count: Int, _ writer: inout ByteWriter) {
-        guard isShort else { return writer.appendReserved(word: number, length: count) }
+    /// Appends a varint.
+    private func put(_ number: UInt64, _ writer: inout ByteWriter) {
         var rest = number
         while rest >= 0x80 {
             writer.appendReserved(UInt8(truncatingIfNeeded: rest) | 0x80)

@@ -60,23 +60,16 @@ extension ShardInstance {
     ///
     /// - Parameters:
     ///   - id: The hand-off ID.
-    ///   - isShort: True if the target supports the short form of elements.
-    ///   - tellsFlushes: True if the target supports flush numbers in headers.
     ///   - now: The current time.
     ///   - writer: Receives the message.
     /// - Returns: Whether a message was appended and, if not, when to call again.
     public mutating func composeHandOff(
-        _ id: UInt64, isShort: Bool, tellsFlushes: Bool = true, at now: Instant,
-        into writer: inout ByteWriter
+        _ id: UInt64, at now: Instant, into writer: inout ByteWriter
     ) -> HandOffSource.Step {
         guard let place = place(of: id) else { return .idle }
-        // If the target does not support prefix flushes, report the changed keys as unknown. The
-        // target then discards all its old items, which may have been flushed while it was away.
-        let changes = tellsFlushes || flushes.newest == 0 ? changes : ChangeMemory()
         return handOffs[place].compose(
-            &store, &fills, changes, isShort: isShort,
-            knownFlush: tellsFlushes ? flushes.newest : nil,
-            awaitedFlush: tellsFlushes ? flushes.latest : 0, at: now, into: &writer)
+            &store, &fills, changes, knownFlush: flushes.newest, awaitedFlush: flushes.latest,
+            at: now, into: &writer)
     }
 
     /// Returns the state of an outgoing hand-off, or nil if there is none with this ID.
@@ -284,7 +277,7 @@ extension ShardInstance {
 }
 
 extension HandOffSource {
-    /// The result of ``ShardInstance/composeHandOff(_:isShort:tellsFlushes:at:into:)``.
+    /// The result of ``ShardInstance/composeHandOff(_:at:into:)``.
     public enum Step: Equatable, Sendable {
         /// A message was appended.
         case composed

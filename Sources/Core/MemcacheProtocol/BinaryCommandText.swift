@@ -79,16 +79,6 @@ extension Command {
     /// The flag for ``MetaArguments/ignoresStubs``, which is always the last word of the line.
     private static let ignoringStubs: StaticString = " B"
 
-    /// Removes the meta flag `B` from a command built by ``appendLine(key:to:)``, because nodes of
-    /// older releases reject that flag.
-    public static func withoutStubFlag(_ text: UnsafeRawBufferPointer) -> [UInt8] {
-        let line = text.prefix { $0 != 10 }
-        let word = " B\r"
-        guard line.starts(with: "m".utf8), line.suffix(word.utf8.count).elementsEqual(word.utf8)
-        else { return Array(text) }
-        return Array(line.dropLast(word.utf8.count)) + Array(text[(line.endIndex - 1)...])
-    }
-
     private static func append(
         _ flag: StaticString, _ number: UInt64, to writer: inout ByteWriter
     ) {

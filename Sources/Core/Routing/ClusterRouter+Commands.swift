@@ -107,11 +107,6 @@ extension ClusterRouter {
                 key.bytes, isChange: failure.isOfChange, to: &reply.bytes)
         }
         let isText = Command.isText(key.bytes)
-        guard isText || forwarder.takesEncodedKey(of: key.count, member) else {
-            return head.pointee.appendError(
-                .temporaryFailure, text: "the key's node runs a release that takes no such key",
-                to: &reply.bytes)
-        }
         let text = request.translated(received)
         let queue = queue(of: &connection)
         defer { withExtendedLifetime(text) {} }

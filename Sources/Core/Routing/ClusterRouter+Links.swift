@@ -12,10 +12,9 @@ extension ClusterRouter {
         forwarder.links.end(of: link)
     }
 
-    /// Starts using a link whose handshake gave the peer's `version` and `clock` at `heardAt`.
-    public mutating func linkOpened(_ link: Int, version: UInt16, clock: Instant, heardAt: Instant)
-    {
-        forwarder.opened(link, version: version, clock: clock, heardAt: heardAt)
+    /// Starts using a link whose handshake gave the peer's `clock` at `heardAt`.
+    public mutating func linkOpened(_ link: Int, clock: Instant, heardAt: Instant) {
+        forwarder.opened(link, clock: clock, heardAt: heardAt)
     }
 
     /// Fails all requests on a link that broke or could not be opened.

@@ -68,10 +68,7 @@ extension SWIMInstance {
         _ meant: UInt64, bootID: UInt64, from sender: NodeID, _ address: Address,
         _ effects: inout [Effect]
     ) {
-        // Older releases send 0 instead of the boot ID of the process that must stop.
-        guard sender == id, bootID < myself.bootID, meant == 0 || meant == myself.bootID else {
-            return
-        }
+        guard sender == id, bootID < myself.bootID, meant == myself.bootID else { return }
         phase = .silent
         effects.append(.nameTaken(by: address))
     }

@@ -64,9 +64,7 @@ extension SWIMInstance {
         for update in message.updates {
             apply(softened(update, by: message.sender), at: now, &effects)
         }
-        guard message.body == .pushPullRequest else {
-            return receivePushPullAnswer(from: message.sender, at: now, &effects)
-        }
+        guard message.body == .pushPullRequest else { return }
         let own = message.updates.first { $0.id == message.sender }
         sendPushPull(.pushPullResponse, to: own?.metadata?.peer ?? address, &effects)
     }

@@ -41,16 +41,6 @@ extension SWIMInstance {
             first: corrections(of: message), isStream: true, &effects)
     }
 
-    /// Treats a push-pull response as an ack, because that is how older releases answer a stream
-    /// ping.
-    mutating func receivePushPullAnswer(
-        from sender: NodeID, at now: Instant, _ effects: inout [Effect]
-    ) {
-        let probe = probes.first { $0.target == sender && $0.streamSequence != nil }
-        guard let sequence = probe?.streamSequence else { return }
-        receiveAck(sequence, from: sender, at: now, &effects)
-    }
-
     /// Records a new datagram ping to the member at `index`.
     mutating func recordDatagramPing(_ sequence: UInt64, at index: Int, _ effects: inout [Effect]) {
         let before = members[index].datagrams

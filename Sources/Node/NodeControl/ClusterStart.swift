@@ -105,11 +105,7 @@ package final class ClusterStart {
         settings.movesItems = true
         settings.voters = told.voters
         settings.protocolVersion = PeerVersions.newest
-        settings.prefixFlushVersion = PeerVersions.prefixFlushes
-        settings.heritageVersion = PeerVersions.heritage
-        settings.outageAnswersVersion = PeerVersions.outageAnswers
-        settings.clientHashingVersion = PeerVersions.clientHashing
-        settings.restartVersion = PeerVersions.restartsInPlace
+        settings.oldestVersion = PeerVersions.oldest
         settings.drainMilliseconds = told.drainSeconds * 1_000
         var effects: [ControlPlaneInstance.Effect] = []
         do throws(ControlPlaneError) {

@@ -3,5 +3,5 @@ internal import Routing
 extension PeerVersions {
     /// The newest peer protocol version that this node supports.
     package static let newest: UInt16 =
-        UnsafeSwitches.active.contains(.usesPreviousProtocol) ? shortHandOffs : latest
+        UnsafeSwitches.active.contains(.usesPreviousProtocol) ? oldest : latest
 }

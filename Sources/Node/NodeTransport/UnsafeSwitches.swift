@@ -40,7 +40,7 @@ package struct UnsafeSwitches: OptionSet, Sendable {
     /// invalidation late may also cache hot keys again almost immediately.
     static let forgivesAtOnce = UnsafeSwitches(rawValue: 64)
 
-    /// Use the peer protocol of an older release.
+    /// Use the peer protocol of the previous release.
     static let usesPreviousProtocol = UnsafeSwitches(rawValue: 128)
 
     /// Start each epoch with the shards' version counters nearly exhausted.

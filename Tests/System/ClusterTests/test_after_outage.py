@@ -14,7 +14,6 @@ from blackbox.pausing import pause, resume
 from blackbox.servers import Server
 from blackbox.waiting import wait_until
 from test_memory_files import LastingCluster
-from test_upgrade import use_previous_release
 
 KEYS = [f"key:{number}" for number in range(300)]
 VICTIM = 1
@@ -173,40 +172,6 @@ def test_the_default_is_auto_and_keep_with_saved_items(tmp_path):
     for flags, expected in (((), "auto"), (saving, "keep"), ((*saving, "--after-outage", "auto"), "auto")):
         with Cluster([1], *flags) as cluster:
             assert setting(cluster.nodes[0]) == (expected, expected)
-
-
-def test_an_upgraded_cluster_keeps_its_items_until_it_is_switched(monkeypatch):
-    use_previous_release(monkeypatch)
-    with Cluster([1, 1]) as cluster:
-        monkeypatch.undo()
-        cluster.restart(1)
-        cluster.await_ring(2)
-        assert setting(cluster.nodes[1])[1] == "keep"
-        switch = ("after-outage", "forget", "--server", cluster.nodes[1].name)
-        refusal = run_kiln(*switch)
-        assert refusal.returncode == 1 and "upgrade it" in refusal.stderr
-        cluster.restart(0)
-        cluster.await_ring(2)
-        # The imitation of the previous release founds clusters as this one does.
-        if "KILN_FORMER_BINARY" in os.environ:
-            assert setting(cluster.nodes[1]) == ("keep", "keep")
-        wait_until(lambda: run_kiln(*switch).returncode == 0, "the cluster is switched")
-        wait_until(lambda: setting(cluster.nodes[0]) == ("forget", "forget"), "all nodes have the setting")
-
-
-def test_a_restart_reports_no_loss_while_the_previous_release_prevents_forgetting(monkeypatch):
-    with Cluster([1, 1], "--after-outage", "forget") as cluster:
-        use_previous_release(monkeypatch)
-        cluster.flags = ()
-        add(cluster)
-        monkeypatch.undo()
-        await_balance(cluster)
-        assert setting(cluster.nodes[1]) == ("forget", "keep")
-        store(cluster.nodes[0], KEYS)
-        done = run_kiln("restart", "--server", cluster.nodes[1].name, "-o", "json")
-        assert done.returncode == 0, done.stderr
-        assert '"items"' in done.stdout and '"lost"' not in done.stdout
-        wait_until(lambda: hits(cluster.nodes[0], KEYS) == KEYS, "all items are still there")
 
 
 @pytest.mark.parametrize("option", ["--memory-file", "--save-to"])

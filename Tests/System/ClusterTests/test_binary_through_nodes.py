@@ -144,22 +144,3 @@ def test_without_the_owner(cluster: Cluster) -> None:
         if response.status:
             assert response.value in (b"owner unreachable", b"outcome unknown"), response
         assert ask(connection, request(binary.GETK, lost)).key == lost
-
-
-def test_keys_that_a_former_release_does_not_take(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Its nodes refuse what is longer than 250 bytes in base64; KILN_FORMER_BINARY as in test_upgrade."""
-    monkeypatch.setenv("UNSAFE_FOR_TESTS_ONLY_KILN", "former-protocol")
-    if "KILN_FORMER_BINARY" in os.environ:
-        monkeypatch.setenv("KILN_BINARY", os.environ["KILN_FORMER_BINARY"])
-    with Cluster([1, 1]) as cluster:
-        monkeypatch.undo()
-        cluster.restart(1)
-        cluster.await_ring(2)
-        with cluster.nodes[1].connect() as connection:
-            for count, expected in ((186, {0}), (250, {0, binary.TEMPORARY_FAILURE})):
-                keys = [b"%03d" % number + b" " * (count - 3) for number in range(40)]
-                responses = [ask(connection, store(binary.SET, key, b"x")) for key in keys]
-                assert {response.status for response in responses} == expected
-                for key, response in zip(keys, responses, strict=True):
-                    if response.status == 0:
-                        assert ask(connection, request(binary.GET, key)).value == b"x"

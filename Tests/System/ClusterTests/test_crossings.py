@@ -167,24 +167,6 @@ def test_a_function_that_cannot_be_used_is_refused(flags: list[str], complaint: 
     assert done.returncode == 64 and complaint in done.stderr
 
 
-def test_a_new_cluster_serves_with_the_previous_release_and_follows_nothing() -> None:
-    with Cluster([1, 1]) as cluster:
-        with previous_release():
-            add(cluster)
-        await_balance(cluster)
-        assert len(store(cluster.nodes[2], SAMPLE)) == len(SAMPLE)
-
-        def has_found_the_rule() -> bool:
-            read_by_hash(cluster, 3)
-            return "release" in cluster.nodes[0].verb("clients")["reason"]
-
-        wait_until(has_found_the_rule, lambda: f"the reason: {cluster.nodes[0].verb('clients')}", 60)
-        refused = run_kiln("follow", "on", "--server", cluster.nodes[0].name)
-        assert refused.returncode != 0 and "upgrade it" in refused.stderr
-        assert cluster.nodes[0].verb("ring")["function"] == "xxh3"
-        assert len(read(cluster.nodes[0], SAMPLE)) == len(SAMPLE)
-
-
 def test_an_upgraded_node_that_only_observes_can_go_back() -> None:
     with previous_release():
         cluster = Cluster([1, 1, 1])

@@ -85,27 +85,6 @@ def test_a_node_that_comes_later_knows_it(trio: Cluster) -> None:
                 assert other.ask(b"get " + names + b"\r\n", b"END\r\n") == b"END\r\n"
 
 
-def test_a_cluster_with_a_former_release_refuses(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setenv("UNSAFE_FOR_TESTS_ONLY_KILN", "former-protocol")
-    with Cluster([1, 1]) as cluster:
-        monkeypatch.undo()
-        cluster.restart(0)
-        cluster.await_ring(2)
-        with cluster.nodes[0].connect() as new, cluster.nodes[1].connect() as old:
-            fill(new)
-            for connection in (new, old):
-                answer = connection.ask_line(b"kiln flush user:*\r\n")
-                assert answer.startswith(REFUSAL), answer
-                assert b"release" in answer, answer
-            assert left(new) == len(KEYS), "nothing is gone where it was refused"
-            assert old.ask_line(b"flush_all\r\n") == b"OK"
-            assert left(new) == 0
-            fill(new)
-            cluster.restart(1)
-            cluster.await_ring(2)
-            wait_until(lambda: not new.ask_line(b"kiln flush user:*\r\n").startswith(REFUSAL), "all are upgraded")
-
-
 def test_usage_is_that_of_all_nodes(trio: Cluster) -> None:
     with trio.nodes[0].connect() as connection:
         assert connection.ask_line(b"flush_all\r\n") == b"OK"

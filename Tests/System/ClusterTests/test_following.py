@@ -10,7 +10,6 @@ from pymemcache.client.rendezvous import RendezvousHash
 
 from blackbox.cluster import Cluster, Node, run_kiln
 from blackbox.waiting import wait_until
-from test_upgrade import use_previous_release
 
 KEYS = [f"secret:{number}" for number in range(600)]
 SECONDS = 60
@@ -178,23 +177,3 @@ def test_the_boundaries_of_ranges_are_redacted_in_logs_and_events():
         node = cluster.nodes[0]
         told = json.dumps([node.verb("ring split secret:5"), node.verb("events")]) + node.log()
         assert "split in two at #" in told and "secret" not in told
-
-
-class MixedCluster(Cluster):
-    """Node 2 runs the previous release."""
-
-    def launch(self, number, flags):
-        with pytest.MonkeyPatch.context() as patch:
-            if number == 2:
-                patch.delenv("UNSAFE_FOR_TESTS_ONLY_KILN")
-                use_previous_release(patch)
-            return Node(*flags)
-
-
-def test_nothing_is_proposed_beside_the_previous_release():
-    with MixedCluster([1, 1, 1]) as cluster:
-        answer = read_until(cluster, modulo(0, 1, 2, skip=7), lambda answer: answer["state"] == "former-release")
-        assert answer["placement"] == "xxh3" and answer["rules"][0]["rule"] == "crc32-mod-3,prefix=secret:,skip=7"
-        assert_no_prefix_is_told(cluster.nodes[0])
-        assert "upgrade it" in run_kiln("follow", "on", "--server", cluster.nodes[0].name).stderr
-        assert cluster.nodes[2].is_running()

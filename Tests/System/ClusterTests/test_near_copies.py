@@ -12,7 +12,6 @@ from blackbox.region import Region
 from blackbox.waiting import wait_until
 from blackbox.wire import Connection
 from test_near_region import NEAR, NearCluster
-from test_upgrade import use_previous_release
 
 
 @pytest.fixture(scope="module", params=[1, 2], ids=["one-loop", "two-loops"])
@@ -160,27 +159,3 @@ def test_an_account_gets_no_copy_of_a_key_that_it_may_not_read(tmp_path: Path) -
             his = bob.region()
             assert his.get("secret") is None
             his.close()
-
-
-@pytest.mark.parametrize("older", [[0, 1, 2], [NEAR]], ids=["owners", "near-node"])
-def test_beside_the_previous_release_only_hot_keys_are_kept(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, older: list[int]
-) -> None:
-    class Mixed(NearCluster):
-        def launch(self, number: int, flags: list[str]) -> Node:
-            with monkeypatch.context() as patch:
-                if number in older:
-                    use_previous_release(patch)
-                return super().launch(number, flags)
-
-    with Mixed(tmp_path) as cluster, cluster.client() as client, cluster.nodes[NEAR].connect() as near:
-        region = client.region()
-        cluster.write("plain", b"1")
-        for value in (b"first", b"second"):
-            cluster.pin("pinned", value)
-            hold(cluster, near, "pinned", value)
-            assert near.get(b"plain") == b"1"
-        wait_until(lambda: near.get(b"pinned") and region.get("pinned"), "the copy is in shared memory", 60)
-        assert near.set(b"pinned", b"own") == b"STORED"
-        assert region.get("pinned") is None and region.get("plain") is None
-        region.close()

@@ -27,7 +27,7 @@ class Peer:
         identity = int(node.verb("members")["cluster"], 16)
         nonce = os.urandom(16)
         greeting = b"KILNPEER" + struct.pack("<QQB", identity, 1, 1) + nonce + b"stranger"
-        self.send(HELLO, greeting)
+        self.send(HELLO, greeting, number=14)
         kind, _, _, challenge = self.receive()
         assert kind == CHALLENGE
         proof = hmac.digest(b"", b"kiln caller 1 " + greeting + challenge[:16], hashlib.sha256)

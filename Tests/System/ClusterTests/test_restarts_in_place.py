@@ -19,7 +19,6 @@ from blackbox.waiting import wait_until
 from blackbox.wire import Connection
 from test_memory_files import LastingCluster
 from test_soft_answers import figure, refuse_sets, stored_on
-from test_upgrade import use_previous_release
 
 KEYS = [b"kept-%d" % number for number in range(300)]
 COUNTERS = [b"counter-%d" % number for number in range(24)]
@@ -175,20 +174,6 @@ def test_a_near_node_restarts_and_waits_for_members_that_do(tmp_path):
             report = restart_all(cluster.nodes[0])
         assert (len(report["nodes"]), len(report["skipped"])) == (2, 1)
         counting.assert_exact()
-
-
-def test_beside_an_older_member_a_node_leaves_and_joins_again(monkeypatch):
-    with Cluster([1]) as cluster, cluster.nodes[0].connect() as connection:
-        with monkeypatch.context() as patch:
-            use_previous_release(patch)
-            cluster.weights.append(1)
-            cluster.nodes.append(cluster._start(1))
-        cluster.await_ring(2)
-        fill(connection)
-        restart(cluster.nodes[0])
-        cluster.await_ring(2)
-        assert "leaving the cluster and joining again" in cluster.nodes[0].log()
-        assert missing(connection) == []
 
 
 def test_a_rolling_restart_stops_at_the_first_failure_and_spares_a_weakened_cluster():

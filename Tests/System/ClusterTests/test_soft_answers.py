@@ -13,7 +13,6 @@ from blackbox.cluster import ERRORS, Cluster, run_kiln
 from blackbox.pausing import pause, resume
 from blackbox.waiting import wait_until
 from test_memory_files import LastingCluster
-from test_upgrade import use_previous_release
 
 KEYS = [f"key-{number}" for number in range(150)]
 
@@ -164,35 +163,3 @@ def test_the_setting_is_the_clusters_and_survives_a_restart():
         cluster.await_ring(2)
         assert "soft" in run_kiln("outage-answers", "--server", cluster.nodes[1].name).stdout
         wait_until(lambda: "`kiln outage-answers errors`" in cluster.nodes[1].log(), "the ignored option is reported")
-
-
-def test_an_upgraded_cluster_keeps_errors_until_it_is_switched(monkeypatch: pytest.MonkeyPatch):
-    use_previous_release(monkeypatch)
-    with Cluster([1, 1]) as cluster:
-        monkeypatch.undo()
-        cluster.restart(1)
-        cluster.await_ring(2)
-        refusal = run_kiln("outage-answers", "soft", "--server", cluster.nodes[1].name)
-        assert refusal.returncode == 1 and "upgrade it" in refusal.stderr
-        cluster.restart(0)
-        cluster.await_ring(2)
-        # The imitation of the previous release founds clusters as this one does.
-        if "KILN_FORMER_BINARY" in os.environ:
-            await_answers(cluster, "errors")
-        switch = ("outage-answers", "soft", "--server", cluster.nodes[1].name)
-        wait_until(lambda: run_kiln(*switch).returncode == 0, "the cluster is switched")
-        await_answers(cluster, "soft")
-
-
-def test_a_member_of_the_previous_release_makes_all_nodes_give_errors(monkeypatch: pytest.MonkeyPatch):
-    with Cluster([1, 1]) as cluster:
-        use_previous_release(monkeypatch)
-        cluster.restart(1)
-        monkeypatch.undo()
-        cluster.await_ring(2)
-        home, keys = cluster.nodes[0], stored_on(cluster, 1)
-        assert (setting(home)["setting"], setting(home)["in_force"]) == ("soft", "errors")
-        pause(cluster.nodes[1].process)
-        with home.connect() as connection:
-            assert connection.set(keys[0], b"new").startswith(b"SERVER_ERROR")
-        assert figure(home, "soft_answers") == "0"

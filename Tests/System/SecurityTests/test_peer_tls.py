@@ -220,7 +220,7 @@ def greet(node: Node, context: ssl.SSLContext | None, name: str, secret: bytes =
     raw = socket.create_connection(("127.0.0.1", node.peer_port), 10)
     with context.wrap_socket(raw) if context else raw as link:
         greeting = b"KILNPEER" + struct.pack("<QQB", identity, 1, 1) + os.urandom(16) + name.encode()
-        link.sendall(struct.pack("<IBBHQQQ", len(greeting), HELLO, 0, 4, 0, 0, 0) + greeting)
+        link.sendall(struct.pack("<IBBHQQQ", len(greeting), HELLO, 0, 4, 14, 0, 0) + greeting)
         kind, text = receive(link)
         if kind != CHALLENGE:
             return kind, text

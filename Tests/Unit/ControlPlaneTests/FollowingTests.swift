@@ -16,7 +16,6 @@ import Testing
         function = try PositionFunction(text: "crc32-mod-2")
         homes = try ClientHomes(function, buckets: [["b", "a"].map(Member.id(ofName:))])
         cluster.settings.movesItems = true
-        (cluster.settings.protocolVersion, cluster.settings.clientHashingVersion) = (2, 2)
     }
 
     private var table: Topology? { cluster["a"].instance.topology }
@@ -83,25 +82,5 @@ import Testing
         #expect(Command.followMode(.on).protobuf.starts(with: Command.renew.protobuf))
         #expect(ask(.followMode(.on)) == .done(epoch: 2))
         #expect(ask(.follow(function, homes)) == .done(epoch: 3))
-    }
-
-    @Test mutating func aNewClusterServesWithAnOlderNodeAndFollowsNothing() throws {
-        try found(.on)
-        cluster.settings.protocolVersion = 1
-        try cluster.start("b", .join(seeds))
-        run(3_000)
-        #expect(cluster.members("a") == ["a", "b"])
-        #expect(ask(.follow(function, homes)) == .refused(.formerRelease))
-        #expect(ask(.followMode(.on)) == .refused(.formerRelease))
-    }
-
-    @Test mutating func aClusterThatFollowsRefusesAnOlderNode() throws {
-        try found(.on)
-        _ = ask(.follow(function, homes))
-        cluster.settings.protocolVersion = 1
-        try cluster.start("b", .join(seeds))
-        run(3_000)
-        #expect(cluster.members("a") == ["a"])
-        #expect(cluster["a"].events.contains(.releaseRefused(name: "b")))
     }
 }

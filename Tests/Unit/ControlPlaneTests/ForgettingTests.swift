@@ -12,8 +12,6 @@ import Testing
     private func formed(_ setting: AfterOutage = .auto) throws -> TestNodes {
         var (cluster, ring) = (TestNodes(), RingSettings(.ketama))
         ring.afterOutage = setting
-        cluster.settings.protocolVersion = 2
-        cluster.settings.clientHashingVersion = 2
         try cluster.start("a", .found(ring))
         for name in ["b", "c"] { try cluster.start(name, seeds) }
         cluster.run(milliseconds: 2_000)
@@ -75,21 +73,11 @@ import Testing
         cluster.run(milliseconds: 4_000)
         cluster.step(.request(.afterOutage(.forget), ticket: 1), on: "b")
         cluster.run(milliseconds: 1_000)
-        #expect(cluster["a"].instance.afterOutageInForce == .forget && moments(cluster).isEmpty)
+        #expect(cluster["a"].instance.topology?.ring.afterOutage == .forget && moments(cluster).isEmpty)
         try cluster.start("c", seeds, bootID: 2)
         // The table on its disk still says `keep`.
         for _ in 0..<3_000 where cluster["c"].lease.isReopening { cluster.run(milliseconds: 1) }
         #expect(moments(cluster) == ["c opens"] && !cluster["c"].lease.isReopening)
-    }
-
-    @Test func nothingIsForgottenNextToAnOlderRelease() throws {
-        var cluster = try formed()
-        cluster.settings.protocolVersion = 1
-        try cluster.start("c", seeds, bootID: 2)
-        cluster.run(milliseconds: 4_000)
-        #expect(moments(cluster).isEmpty && cluster["a"].instance.afterOutageInForce == .keep)
-        cluster.step(.request(.afterOutage(.forget), ticket: 1), on: "a")
-        #expect(cluster["a"].answers[1] == .refused(.formerRelease))
     }
 
     @Test func anotherNameAtTheSameAddressReopensIt() throws {

@@ -147,8 +147,6 @@ import Testing
         try cluster.start("c", .join(seeds), bootID: 2, heirOf: 1)
         cluster.run(milliseconds: 4_000)
         #expect(cluster.members("a") == Self.names && heritage() == 1)
-        // If it ended, a node of an older release would see no change, while the others would.
-        cluster.settings.protocolVersion = 0
         try cluster.start("d", .join(seeds), hasDisk: false)
         cluster.run(milliseconds: 6_000)
         #expect(cluster.members("a") == Self.names + ["d"] && heritage() == 1)
@@ -176,35 +174,25 @@ import Testing
         #expect(cluster.members("a") == Self.names)
     }
 
-    @Test("a restarted leader names no heir before it has applied its log")
-    func appliesItsLogBeforeNamingAnHeir() throws {
+    @Test func aNodeBeforeThePreviousReleaseIsNotAdmitted() throws {
         var cluster = try formed()
-        let seeds = Self.names.map { SWIMInstance.Address("\($0):21211") }
-        let latest = cluster.settings.protocolVersion
         cluster.settings.protocolVersion = 0
-        try cluster.start("old", .join(seeds), hasDisk: false)
+        try cluster.start("old", .join(["a:21211"]), hasDisk: false)
         cluster.run(milliseconds: 4_000)
-        try #require(cluster.members("a").contains("old"))
-        let number = cluster["a"].instance.identity.cluster
-        cluster.nodes = [:]
-        cluster.settings.protocolVersion = latest
-        for name in ["b", "c"] {
-            try cluster.start(name, .join(seeds), bootID: 2, cluster: number, heirOf: 1)
+        #expect(cluster.members("a") == Self.names)
+        #expect(cluster["a"].events.contains(.releaseRefused(name: "old")))
+    }
+
+    @Test func aFeatureNeedsEveryMember() throws {
+        var cluster = try formed()
+        cluster.settings.protocolVersion = 2
+        let seeds = Self.names.map { SWIMInstance.Address("\($0):21211") }
+        for name in Self.names {
+            #expect(cluster["a"].instance.supports(1) && !cluster["a"].instance.supports(2))
+            try cluster.start(name, .join(seeds), bootID: 2)
+            cluster.run(milliseconds: 6_000)
         }
-        for _ in 0..<10_000 where cluster.leader == nil { cluster.run(milliseconds: 1) }
-        let leader = try #require(cluster.leader)
-        // The leader cannot commit for a few ticks, so its table still lacks the older member.
-        cluster.isolated = [leader]
-        cluster.run(milliseconds: 50)
-        try #require(cluster[leader].instance.topology != nil)
-        try #require(!cluster.members(leader).contains("old"))
-        cluster.isolated = []
-        func admitted() -> Member? {
-            cluster[leader].instance.topology?.members.first { $0.name == leader && $0.bootID == 2 }
-        }
-        for _ in 0..<1_000 where admitted() == nil { cluster.run(milliseconds: 10) }
-        try #require(cluster.members(leader).contains("old"))
-        #expect(admitted()?.heirOf == 0)
+        #expect(cluster["a"].instance.supports(2))
     }
 
     @Test("one node with a disk goes on alone as a voter: a second one would be one more to lose")

@@ -11,11 +11,9 @@ import Testing
 @Suite struct PrefixFlushTests {
     private static let names = ["a", "b", "c"]
 
-    private func formed(protocolVersion: UInt16 = 1) throws -> TestNodes {
+    private func formed() throws -> TestNodes {
         var cluster = try TestNodes.cluster(Array(Self.names.dropLast()))
-        cluster.settings.protocolVersion = protocolVersion
         try cluster.start("c", .join(["a:21211"]))
-        cluster.settings.protocolVersion = 1
         cluster.run(milliseconds: 2_000)
         for name in Self.names { try #require(cluster.members(name) == Self.names) }
         return cluster
@@ -143,71 +141,6 @@ import Testing
         }
         let after = cluster["a"].instance.raft.lastIndex
         #expect(after - before == 1 + 4 && flushes(cluster).count == 200)
-    }
-
-    /// A member of an older release would keep serving the flushed items.
-    @Test func aMemberOfAFormerReleaseIsNamed() throws {
-        var cluster = try formed(protocolVersion: 0)
-        for name in Self.names {
-            flush("a:", 1, on: name, &cluster)
-            #expect(cluster[name].answers[1] == .refused(.formerRelease))
-        }
-        try cluster.start("c", .join(["a:21211"]), bootID: 2)
-        cluster.run(milliseconds: 5_000)
-        flush("a:", 2, on: "a", &cluster)
-        cluster.run(milliseconds: 100)
-        guard case .done = cluster["a"].answers[2] else {
-            Issue.record("\(cluster["a"].answers)")
-            return
-        }
-    }
-
-    /// An older release cannot report its flushes, but needs none because it joins without items.
-    @Test func aFormerReleaseThatComesAfterAFlushServes() throws {
-        var cluster = try TestNodes.cluster(["a", "b"])
-        cluster.run(milliseconds: 2_000)
-        flush("a:", 1, on: "a", &cluster)
-        cluster.run(milliseconds: 1_000)
-        #expect(flushes(cluster) == ["a:"])
-        cluster.settings.protocolVersion = 0
-        cluster.formers = ["c"]
-        try cluster.start("c", .join(["a:21211"]))
-        cluster.run(milliseconds: 3_000)
-        #expect(cluster.members("a") == Self.names && cluster.mayServe("c", since: 1))
-        // The flush record does not wait for that member either.
-        let number = cluster["a"].flushes.newest
-        for name in ["a", "b"] { cluster.step(.flushesSwept(through: number), on: name) }
-        cluster.run(milliseconds: 12_000)
-        #expect(flushes(cluster).isEmpty && cluster.mayServe("c", since: 1))
-    }
-
-    @Test func aMemberThatHasJustRestartedIsNotCalledFormer() throws {
-        var cluster = try formed()
-        try cluster.start("c", .join(["a:21211"]), bootID: 2)
-        var answers: [Answer] = []
-        for ticket in 1...UInt64(50) {
-            cluster.run(milliseconds: 20)
-            flush("a:", ticket, on: "a", &cluster)
-            if let answer = cluster["a"].answers[ticket] { answers.append(answer) }
-        }
-        #expect(answers.contains(.refused(.memberReturning)))
-        #expect(!answers.contains(.refused(.formerRelease)))
-    }
-
-    /// A member may restart with an older release after the others have agreed.
-    @Test func whatAMemberMayHaveMissedIsNotCalledDone() throws {
-        var cluster = try formed()
-        cluster.installMilliseconds = 300
-        flush("a:", 1, on: "a", &cluster)
-        cluster.run(milliseconds: 100)
-        #expect(cluster["a"].answers[1] == nil)
-        cluster.settings.protocolVersion = 0
-        try cluster.start("c", .join(["a:21211"]), bootID: 2)
-        cluster.run(milliseconds: 3_000)
-        guard case .incomplete = cluster["a"].answers[1] else {
-            Issue.record("\(cluster["a"].answers)")
-            return
-        }
     }
 
     @Test func whatAllHaveRemovedIsForgotten() throws {

@@ -117,17 +117,6 @@ import Testing
         #expect(cluster[name: "b", endsWith: .enter(.serving)])
     }
 
-    @Test func anOlderMemberRulesItOut() throws {
-        var cluster = TestNodes()
-        (cluster.settings.protocolVersion, cluster.settings.restartVersion) = (13, 13)
-        try cluster.start("a", .found(RingSettings()))
-        cluster.settings.protocolVersion = 10
-        try cluster.start("b", Self.seeds)
-        cluster.run(milliseconds: 3_000)
-        cluster.step(.restart(.prepare), on: "a")
-        #expect(cluster["a"].restarts == [.unsupported])
-    }
-
     @Test func aRecordIsOnlyForTheSameNodeAndDataDirectory() {
         let record = Succession(
             identity: Identity(name: "a", cluster: 4, bootID: 9, incarnation: 5))

@@ -8,7 +8,7 @@ import Testing
 
 @Suite struct HandOffKeyTests {
     @Test(arguments: [0, 5]) func aKeyInBase64StaysOne(flags: Int) throws {
-        let link = HandOffLink(isShort: true)
+        let link = HandOffLink()
         let key = try #require(
             (0..<100).map { "k\($0)" }.first {
                 let bytes = Array($0.utf8)

@@ -18,17 +18,12 @@ final class HandOffLink {
     private var underWay: [[UInt8]] = []
     private(set) var messageCount = 0
     private(set) var bytes = 0
-    private let isShort: Bool
-    /// False if the target's release does not support prefix flushes.
-    var tellsFlushes = true
     private var warmReturn = WarmReturn([], on: .xxh3)
 
     /// - Parameters:
     ///   - slots: Items that a shard may have.
-    ///   - isShort: True if the target reads elements in their short form.
     ///   - source: The source, if it is not to begin empty.
-    init(slots: Int = 256, isShort: Bool = true, source: ShardHarness? = nil) {
-        self.isShort = isShort
+    init(slots: Int = 256, source: ShardHarness? = nil) {
         self.source = source ?? ShardHarness(slots: slots)
         target = ShardHarness(slots: slots)
     }
@@ -48,7 +43,7 @@ final class HandOffLink {
     func send() -> Bool {
         var writer = ByteWriter(capacity: 64)
         let step = source.shard.composeHandOff(
-            Self.id, isShort: isShort, tellsFlushes: tellsFlushes, at: source.now.instant,
+            Self.id, at: source.now.instant,
             into: &writer)
         guard step == .composed else {
             #expect(writer.count == 0, "what is not composed leaves nothing behind")

@@ -19,8 +19,8 @@ import Testing
         Array((0..<count * 10 + 100).map { "\(name)\($0)" }.filter(isMoving).prefix(count))
     }
 
-    @Test(arguments: [true, false]) func theTargetEndsWithWhatTheSourceHas(isShort: Bool) {
-        let link = HandOffLink(isShort: isShort)
+    @Test func theTargetEndsWithWhatTheSourceHas() {
+        let link = HandOffLink()
         let keys = (0..<2_000).map { "key\($0)" }
         for key in keys { _ = link.source.run("set \(key) 5 100 3\r\nabc\r\n") }
         link.begin()
@@ -84,7 +84,7 @@ import Testing
     @Test(arguments: 0..<24 as Range<UInt64>)
     func randomCommandsWhileTheItemsGo(seed: UInt64) {
         var random = SeededGenerator(seed: seed)
-        let link = HandOffLink(isShort: seed % 3 != 0)
+        let link = HandOffLink()
         let keys = (0..<200).map { "k\($0)" }
         for key in keys where Bool.random(using: &random) {
             _ = link.source.run("set \(key) 0 0 5\r\nfirst\r\n")
@@ -406,12 +406,11 @@ import Testing
         #expect(link.bytes < contents * 108 / 100, "\(link.bytes) for \(contents)")
     }
 
-    @Test(arguments: [true, false]) func bytesThatNoNodeWroteAreRefused(isShort: Bool) {
-        var header = HandOffHeader(.elements, id: 7, stream: 0, of: 1, attempt: 1, number: 1)
-        header.isShort = isShort
+    @Test func bytesThatNoNodeWroteAreRefused() {
+        let header = HandOffHeader(.elements, id: 7, stream: 0, of: 1, attempt: 1, number: 1)
         var writer = ByteWriter(capacity: 64)
         header.encode(into: &writer)
-        var elements = HandOffWriter(isShort: isShort)
+        var elements = HandOffWriter()
         elements.append(removed: Array("abc".utf8), to: &writer)
         let whole = Array(writer.unsafeBytes)
         #expect(HandOffHeader(whole.span.bytes) == header)

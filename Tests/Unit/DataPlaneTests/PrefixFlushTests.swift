@@ -122,8 +122,8 @@ import Testing
     }
 
     /// Returns a link whose target has received some items and learns of a flush before the source.
-    private func interrupted(isShort: Bool) -> HandOffLink {
-        let link = HandOffLink(isShort: isShort)
+    private func interrupted() -> HandOffLink {
+        let link = HandOffLink()
         for side in [link.source, link.target] { side.shard.adopt(epoch: 1) }
         for key in Self.keys { _ = link.source.run("set \(key) 0 0 1\r\nx\r\n") }
         link.begin()
@@ -140,9 +140,8 @@ import Testing
     }
 
     /// The source has sent items that the target knows to be flushed; later it sends none.
-    @Test(arguments: [true, false])
-    func handOffsBringNothingBack(isShort: Bool) {
-        let link = interrupted(isShort: isShort)
+    @Test func handOffsBringNothingBack() {
+        let link = interrupted()
         sweep(link.target)
         link.settle()
         _ = learn([flush("a:", 8)], link.source)
@@ -160,7 +159,7 @@ import Testing
     /// stale.
     @Test("what the source stored after a flush arrives, and the next flush ends it")
     func handOffsBringWhatIsNewer() throws {
-        let link = interrupted(isShort: true)
+        let link = interrupted()
         for _ in 0..<1_000 { _ = link.target.run("set other 0 0 1\r\nx\r\n") }
         _ = learn([flush("a:", 8), flush("c:", 9)], link.target)
         _ = learn([flush("a:", 8), flush("c:", 9)], link.source)

@@ -22,8 +22,8 @@ import Testing
 
     /// A link whose target has a value for each key, stored in epoch 3, and whose source has had
     /// the arcs since epoch 5.
-    private func link(isShort: Bool = true) -> HandOffLink {
-        let link = HandOffLink(isShort: isShort)
+    private func link() -> HandOffLink {
+        let link = HandOffLink()
         link.target.shard.adopt(epoch: 3)
         for key in Self.keys { _ = link.target.run("set \(key) 7 0 3\r\nold\r\n") }
         link.target.shard.adopt(epoch: 7)
@@ -103,23 +103,6 @@ import Testing
         #expect(values(link) == expected)
     }
 
-    /// A node of an older release does not learn the flushes that it missed.
-    @Test(arguments: [true, false])
-    func aFormerReleaseKeepsNothingThatMayBeFlushed(isAnyFlushed: Bool) {
-        let link = link()
-        link.tellsFlushes = false
-        if isAnyFlushed {
-            let flush = PrefixFlush(Array("key1".utf8), number: 9, epoch: 6)
-            _ = link.source.shard.learn(ClusterFlushes([flush], newest: 9))
-            // The cluster may have dropped the flush from its record by now.
-            _ = link.source.shard.learn(ClusterFlushes(newest: 9))
-        }
-        link.begin(returning: Self.returning)
-        link.settle()
-        link.finish()
-        #expect((link.target.shard.keptItems == 0) == isAnyFlushed)
-    }
-
     /// A kept item gets the version at which the arcs were lost, so a flush could not invalidate it
     /// while the shard's own versions are lower.
     @Test func nothingIsKeptBeforeItsEpoch() {
@@ -141,11 +124,10 @@ import Testing
         #expect(link.target.shard.keptItems > UInt64(Self.keys.count / 2))
     }
 
-    /// The source may lack a record of changes: it restarted, had too many, or runs an older
-    /// release.
-    @Test(arguments: [(UInt64(6), true), (5, false)])
-    func whereChangesAreNotKnownNothingIsKept(since epoch: UInt64, isShort: Bool) {
-        let link = link(isShort: isShort)
+    /// The source may lack a record of changes, because it restarted or had too many.
+    @Test func whereChangesAreNotKnownNothingIsKept() {
+        let epoch: UInt64 = 6
+        let link = link()
         link.source.shard.changes = ChangeMemory()
         link.source.shard.changes.begin(since: epoch)
         link.begin(returning: Self.returning)

@@ -133,10 +133,6 @@ struct BinaryRequestTests {
         limits.isForPeers = true
         #expect(Parsed(text, limits: limits).status == .complete)
         #expect((Parsed(text).status == .complete) == text.starts(with: "g"))
-        // Older releases support the other commands.
-        let former = Array(text.utf8).withUnsafeBytes { Command.withoutStubFlag($0) }
-        #expect(Parsed(former).status == .complete)
-        #expect(former.count == text.utf8.count - (text.starts(with: "m") ? 2 : 0))
     }
 
     @Test(arguments: [
@@ -154,14 +150,6 @@ struct BinaryRequestTests {
     @Test(arguments: [0x07, 0x08, 0x0A, 0x0B, 0x10, 0x17, 0x18, 0x20] as [UInt8])
     func withoutKey(code: UInt8) {
         #expect(ParsedRequest(RequestBytes(code: code)).status == .complete)
-    }
-
-    @Test func keysThatLookLikeTheFlag() {
-        let texts = ["gets B\r\n", "ms k 2 c\r\n B\r\n"]
-        for text in texts {
-            let sent = Array(text.utf8).withUnsafeBytes { Command.withoutStubFlag($0) }
-            #expect(String(decoding: sent, as: UTF8.self) == text)
-        }
     }
 
     @Test func wordsOfStatistics() {

@@ -111,8 +111,8 @@ final class Bench {
         settle()
     }
 
-    func open(_ member: Int, version: UInt16 = PeerVersions.latest) {
-        open(link: link(member), version: version)
+    func open(_ member: Int) {
+        open(link: link(member))
     }
 
     /// Opens the links again that the router has given up.
@@ -121,8 +121,8 @@ final class Bench {
         hungUp = []
     }
 
-    private func open(link: Int, version: UInt16 = PeerVersions.latest) {
-        router.forwarder.opened(link, version: version, clock: now, heardAt: now)
+    private func open(link: Int) {
+        router.forwarder.opened(link, clock: now, heardAt: now)
         settle()
     }
 
@@ -314,7 +314,7 @@ final class Bench {
 
     private func carryOut(_ effect: RouterEffect) {
         switch effect {
-        case .pause(let connection, _): paused.insert(connection)
+        case .pause(let connection): paused.insert(connection)
         case .resume(let connection): paused.remove(connection)
         case .reply(let connection): send(connection)
         case .finished(let request): finished.append(request.result)
@@ -331,12 +331,11 @@ final class Bench {
 
     private func send(_ connection: ConnectionNumber) {
         var output = ByteWriter(capacity: 64)
-        var progress = router.replies.progress(of: connection)
+        var progress = router.progress(of: connection)
         while progress.hasReplies {
-            progress = router.replies.takeReplies(of: connection, into: &output)
+            progress = router.takeReplies(of: connection, into: &output)
         }
         replies[connection, default: []] += output.unsafeBytes
         if progress.mustClose { closed.insert(connection) }
-        if paused.contains(connection), router.mayResume(connection) { paused.remove(connection) }
     }
 }

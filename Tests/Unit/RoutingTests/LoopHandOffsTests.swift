@@ -95,7 +95,7 @@ import Testing
             var output = ByteWriter(capacity: 256)
             for place in source.handOffs.departures.indices {
                 source.handOffs.send(
-                    place, over: .init(opening: opening, version: PeerVersions.latest, clock: now),
+                    place, over: .init(opening: opening, clock: now),
                     output: &output, sent: 0, epoch: topology.epoch, in: source, source, at: now,
                     { time }, effects: &source.effects)
             }

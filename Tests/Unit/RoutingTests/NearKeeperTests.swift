@@ -217,14 +217,6 @@ import Testing
         #expect(try asked().note == nil)
     }
 
-    @Test("an owner of an earlier release gets no notes")
-    func sparesOlderOwner() throws {
-        bench.open(1, version: PeerVersions.holderDirectory - 1)
-        #expect(try fetch().note == nil)
-        bench.pass(milliseconds: 170)
-        #expect(try bench.messages(1).isEmpty)
-    }
-
     @Test("a hot key is fetched at once, and is kept in its shard only if it is too large")
     func fetchesHotKeys() throws {
         let keys = (0..<1_000).map { "key-\($0)" }.filter { bench.owner(of: $0) == 1 }

@@ -13,9 +13,9 @@ import Testing
         var output = ByteWriter(capacity: 64)
         private var slots = 0
 
-        init(version: UInt16 = PeerVersions.latest, clock: Instant = Instant(nanoseconds: 0)) {
+        init(clock: Instant = Instant(nanoseconds: 0)) {
             link = OpenLink(
-                version: version, ClockOffset(clock, at: Instant(nanoseconds: 0)), first: 0)
+                ClockOffset(clock, at: Instant(nanoseconds: 0)), first: 0)
         }
 
         /// Adds a request that times out after `second`.
@@ -116,15 +116,6 @@ import Testing
         bench.forward("get k\r\n", of: client, to: 1)
         while bench.join("k", of: client, to: 1) { joined += 1 }
         #expect(joined == 31)
-    }
-
-    @Test func anOlderReleaseTakesOneAtATime() throws {
-        let bench = try Bench(isOpen: false)
-        bench.open(1, version: PeerVersions.unorderedReads - 1)
-        let client = bench.connect()
-        bench.forward("get a\r\n", of: client, to: 1)
-        #expect(!bench.join("b", of: client, to: 1))
-        #expect(bench.requests(1).map(\.isUnordered) == [false])
     }
 
     @Test func nothingMayComeBetweenThem() throws {

@@ -270,7 +270,7 @@ import Testing
         refuseSet()
         try bench.install(members: [1, 2])
         let (text, hash) = ("delete \(key)\r\n", bench.hash(key))
-        let route = bench.router.route(
+        let route = bench.router.chooseRoute(
             bench.command(text), Array(key.utf8).span.bytes, hash, place(), isAlone: true,
             of: client)
         #expect(route == .member(2, isToHolder: false))
@@ -288,7 +288,7 @@ import Testing
                 }
             }
         }
-        #expect(places == [.flushing, .flushing, .withheld])
+        #expect(places == [.paused, .paused, .withheld])
     }
 
     // MARK: Writes that were sent
@@ -391,7 +391,7 @@ import Testing
         let routes = ["ms k 1 G1"] + Array(repeating: "set k 0 0 1", count: 6)
         let waits = routes.map { line in
             pass(1_000)
-            let route = bench.router.route(
+            let route = bench.router.chooseRoute(
                 bench.command(line + "\r\n"), Array("k".utf8).span.bytes, bench.hash("k"),
                 .withheld,
                 isAlone: true, of: client)
@@ -434,14 +434,5 @@ import Testing
         #expect(first.count == 1_024)
         for request in first { reply(1, request, "NF\r\n") }
         #expect(pass(50, awake: [1])[1]?.count == 77)
-    }
-
-    @Test func aMemberOfAnOlderReleaseTurnsSoftAnswersOff() throws {
-        var members = bench.table.topology.members
-        members[2].protocolVersion = PeerVersions.heritage
-        try bench.install(bench.table.topology.changing(members: members))
-        bench.close(1)
-        bench.forward(set, of: client, to: 1)
-        #expect(bench.take(client) == "SERVER_ERROR owner unreachable\r\n")
     }
 }

@@ -34,7 +34,8 @@ import Testing
         let request = try #require(bench.requests(1).first)
         hear(.hold)
         pass(20)
-        #expect(bench.requests(1).isEmpty && bench.router.isLinkBusy(to: bench.place(1)))
+        #expect(
+            bench.requests(1).isEmpty && bench.router.forwarder.links.isBusy(at: bench.place(1)))
         bench.answer(1, request.identifier, "5\r\n")
         pass(20)
         #expect(bench.requests(1).map(\.text) == [text(.holding)])
@@ -47,7 +48,7 @@ import Testing
         bench.router.mark(Bench.member(1).id, isSuspect: true, isHeard: false)
         bench.forward(increment, of: client, to: 1)
         bench.forward("get \(key)\r\n", of: client, to: 1)
-        bench.router.block(client, on: bench.place(1))
+        bench.router.forwarder.block(client, on: bench.place(1))
         pass(1_900)
         bench.open(1)
         pass(10)
@@ -57,7 +58,9 @@ import Testing
         try #require(requests.map(\.text) == [increment, "get \(key)\r\n"])
         pass(40)
         bench.answer(1, requests[0].identifier, "5\r\n")
-        #expect(bench.take(client) == "5\r\n" && !bench.router.isLinkBusy(to: bench.place(1)))
+        #expect(
+            bench.take(client) == "5\r\n"
+                && !bench.router.forwarder.links.isBusy(at: bench.place(1)))
     }
 
     @Test func aLateSuccessorIsAnOutage() {
@@ -73,7 +76,7 @@ import Testing
 
     @Test func onlySoManyRequestsWaitInTheLink() {
         hear(.hold)
-        for _ in 0..<WaitingRequests.countLimit / 512 {
+        for _ in 0..<WaitReason.restart.limit.count / 512 {
             let other = bench.connect()
             Array("get \(key)\r\n".utf8).withUnsafeBytes { text in
                 let (command, place) = (bench.peerCommand("get \(key)\r\n"), bench.place(1))
@@ -167,13 +170,12 @@ import Testing
         #expect(successor.requests(1).map(\.text).contains("md \(key)\r\n"))
     }
 
-    @Test(arguments: [PeerVersions.longKeys - 1, PeerVersions.latest])
-    func aSuccessorWithoutClientsRepeatsAnOwedDelete(version: UInt16) throws {
+    @Test func aSuccessorWithoutClientsRepeatsAnOwedDelete() throws {
         let successor = try Bench(isOpen: false, isSoft: true)
         let delete = InheritedDelete(key: Array(key.utf8), isAdd: false)
         RouterRestart.inherit([delete], at: successor.now, &successor.router)
         for _ in 0..<2 {
-            successor.open(1, version: version)
+            successor.open(1)
             for _ in 0..<3 { successor.pass(milliseconds: 10) }
             #expect(successor.requests(1).map(\.text).contains("md \(key)\r\n"))
             successor.close(1)

@@ -97,22 +97,4 @@ import Testing
         #expect(instance.member(NodeID(3))?.isAvoided == false)
         #expect(instance.member(NodeID(3))?.status == .suspect)
     }
-
-    @Test("members of a former release answer a ping over a stream with all they know")
-    func formerRelease() throws {
-        var instance = try Lone.instance()
-        Lone.hear(Lone.update(2), &instance)
-        var asked: Int64?
-        for time in stride(from: Int64(10), through: 700, by: 10) where asked == nil {
-            for case .sendStream(let message, _) in Lone.tick(until: time, &instance) {
-                guard case .streamPing(_, NodeID(2)) = message.body else { continue }
-                #expect(message.updates.first?.id == NodeID(1), "the answer needs an address")
-                asked = time
-            }
-        }
-        let time = try #require(asked)
-        Lone.receive(.pushPullResponse, from: 2, updates: [Lone.update(2)], &instance)
-        _ = Lone.tick(until: time + 150, &instance)
-        #expect(instance.member(NodeID(2))?.status == .alive)
-    }
 }

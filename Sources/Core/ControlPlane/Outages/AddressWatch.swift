@@ -16,28 +16,12 @@ struct AddressWatch {
     private let book: AddressBook
     /// All processes in gossip, including this node's.
     private let processes: [SWIMInstance.Member]
-    /// The first protocol version that can apply ``Command/forgetItems(_:_:)``.
-    private let version: UInt16
 
     /// Takes a node's view; nil if its cluster forgets nothing.
     init?(_ node: ControlPlaneInstance) {
         guard let topology = node.topology, topology.ring.afterOutage != .keep else { return nil }
         (self.topology, book) = (topology, node.state.addresses)
         processes = [node.swim.myself] + node.swim.members
-        version = node.settings.clientHashingVersion
-    }
-
-    /// The cluster's setting, or `keep` while that cannot be applied.
-    var settingInForce: AfterOutage { isUnderstood ? topology.ring.afterOutage : .keep }
-
-    /// True unless a member or a running node has an older release, which would have to stop.
-    private var isUnderstood: Bool {
-        let members = topology.members.map { member in
-            processes.first { $0.id == member.id }?.metadata.protocolVersion
-                ?? member.protocolVersion
-        }
-        let running = processes.filter(\.status.isLive).map(\.metadata.protocolVersion)
-        return (members + running).allSatisfy { $0 >= version }
     }
 
     /// Returns a command for the next address whose items must be forgotten.
@@ -55,7 +39,7 @@ struct AddressWatch {
             let previous = book.address(takenOverBy: member, in: topology)
         else { return nil }
         (member.id, member.name) = (previous.id, previous.name)
-        guard AddressKeys(of: member, in: topology).areForgotten, isUnderstood else { return nil }
+        guard AddressKeys(of: member, in: topology).areForgotten else { return nil }
         return ClientAddress(member, isOpen: true)
     }
 
@@ -72,9 +56,7 @@ struct AddressWatch {
         let process = processes.first { $0.id == member.id }?.metadata
         // Clients hash by the configured weight, and a drain has set the table's to 0.
         member.weight = process.map { min(Int($0.weight), Member.weightLimit) } ?? member.weight
-        guard AddressKeys(of: member, in: topology).areForgotten, isUnderstood,
-            process?.protocolVersion ?? member.protocolVersion >= version
-        else { return nil }
+        guard AddressKeys(of: member, in: topology).areForgotten else { return nil }
         return ClientAddress(member, isOpen: false)
     }
 }

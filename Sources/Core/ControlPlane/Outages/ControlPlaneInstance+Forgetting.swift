@@ -1,13 +1,10 @@
 // Connects `AddressWatch` and `Reopening` to the control plane.
 
-public import Placement
+internal import Placement
 import Primitives
 import SWIM
 
 extension ControlPlaneInstance {
-    /// The cluster's `--after-outage`, or `keep` while a node runs a release without it.
-    public var afterOutageInForce: AfterOutage { AddressWatch(self)?.settingInForce ?? .keep }
-
     /// Returns a command to forget the items of an address that has closed or reopened.
     func forgetting(at now: Instant) -> Command? {
         // An outdated state would forget again what an earlier leader has dealt with.

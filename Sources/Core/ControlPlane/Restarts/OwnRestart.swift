@@ -108,7 +108,9 @@ public struct OwnRestart: Sendable {
         switch input {
         case .prepare:
             guard node.restart.stage == .serving || node.restart.stage == .arriving else { return }
-            guard isSupported(by: node) else { return effects.append(.restart(.unsupported)) }
+            guard node.state.topology != nil, node.leaving == nil else {
+                return effects.append(.restart(.unsupported))
+            }
             begin(.retiring, for: preparationTimeout, &node, at: now, &effects)
         case .stop:
             guard node.restart.isPrepared, node.restart.stage == .retiring else { return }
@@ -118,15 +120,6 @@ public struct OwnRestart: Sendable {
             guard stage == node.restart.stage else { return }
             node.restart.endedLoops += 1
             node.restart.haveLoopsEnded = node.restart.endedLoops == loops
-        }
-    }
-
-    private static func isSupported(by node: ControlPlaneInstance) -> Bool {
-        guard let topology = node.state.topology, node.leaving == nil else { return false }
-        let (version, swim) = (node.settings.restartVersion, node.swim)
-        return topology.members.allSatisfy { member in
-            let known = member.id == swim.id ? swim.myself : swim.member(member.id)
-            return known?.metadata.protocolVersion ?? member.protocolVersion >= version
         }
     }
 

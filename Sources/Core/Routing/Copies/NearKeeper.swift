@@ -51,12 +51,12 @@ struct NearKeeper {
         }
     }
 
-    /// Returns the open link to a member that keeps a directory, and the slot of its lease.
+    /// Returns the open link to a member that owns keys, and the slot of its lease.
     func directory(
         at member: Int, _ links: borrowing LinkTable
     ) -> (link: UnsafeMutablePointer<OpenLink>, cell: Int32)? {
         guard let number = links.number(at: member), let link = links[number]?.pointee.state.open,
-            link.pointee.version >= PeerVersions.holderDirectory, let cell = cells[member]
+            let cell = cells[member]
         else { return nil }
         return (link, cell)
     }

@@ -10,19 +10,15 @@ extension Forwarder {
     ///
     /// - Parameters:
     ///   - link: The link's number.
-    ///   - version: The negotiated protocol version.
     ///   - clock: A reading of the other node's clock.
     ///   - heardAt: The local time at which that reading arrived.
-    public mutating func opened(
-        _ link: Int, version: UInt16, clock: Instant, heardAt: Instant
-    ) {
+    public mutating func opened(_ link: Int, clock: Instant, heardAt: Instant) {
         guard let opened = links[link] else { return }
         // Requests sent over the previous connection will never be answered.
         if opened.pointee.state.open != nil { closed(link) }
         opened.pointee.openings += 1
         // The peer may be a new process with a different clock, so reset the clock offset.
-        let waiting = opened.pointee.state.open(
-            version: version, ClockOffset(clock, at: heardAt))
+        let waiting = opened.pointee.state.open(ClockOffset(clock, at: heardAt))
         for (request, text) in waiting {
             guard opened.pointee.takesRequests,
                 request.deadline > now, let open = opened.pointee.state.open

@@ -146,45 +146,15 @@ extension Forwarder {
         if request.attempts > 0 { sentCounts.again += 1 } else { sentCounts.first += 1 }
         let latest = Instant(
             nanoseconds: request.deadline.nanoseconds - PendingRequest.turnNanoseconds)
-        let isUnordered =
-            request.isUnordered && link.pointee.version >= PeerVersions.unorderedReads
-        let former = textForOlderPeer(request, text, link)
         let start = output.count
         let identifier = link.pointee.add(request)
         let header = PeerFrame(
-            isUnordered ? .unorderedRead : .request, payloadCount: former?.count ?? text.count,
+            request.isUnordered ? .unorderedRead : .request, payloadCount: text.count,
             identifier: identifier, epoch: epoch,
             deadline: link.pointee.clockDistance.reading(at: latest))
         link.pointee.encode(header, into: &output)
-        if let former {
-            output.append(former.span.bytes)
-        } else {
-            output.append(unsafe: text)
-        }
-        guard isUnordered && request.failure == .end && !request.waitsForFill else { return }
+        output.append(unsafe: text)
+        guard request.isUnordered && request.failure == .end && !request.waitsForFill else { return }
         link.pointee.beginFrame(from: start, to: output.count, of: request, at: now)
-    }
-
-    /// Returns true if a member accepts a key of `count` bytes in base64.
-    ///
-    /// Nodes running older releases reject keys whose base64 form exceeds 250 bytes.
-    func takesEncodedKey(of count: Int, _ member: Int) -> Bool {
-        guard count > ProtocolLimits.decodedKeyBytes,
-            let open = links.number(at: member).flatMap({ links[$0] })?.pointee.state.open
-        else { return true }
-        return open.pointee.version >= PeerVersions.longKeys
-    }
-
-    /// Rewrites a binary client's command for a peer with an older protocol, or returns nil if that
-    /// is not needed.
-    @inline(__always)
-    private func textForOlderPeer(
-        _ request: borrowing PendingRequest, _ text: UnsafeRawBufferPointer,
-        _ link: UnsafeMutablePointer<OpenLink>
-    ) -> [UInt8]? {
-        guard link.pointee.version < PeerVersions.longKeys,
-            replies.connections.find(request.connection)?.pointee.awaitsResponses == true
-        else { return nil }
-        return Command.withoutStubFlag(text)
     }
 }

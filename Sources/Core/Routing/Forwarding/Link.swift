@@ -190,7 +190,7 @@ enum LinkState: ~Copyable {
 
     /// Marks the link as open, and returns the requests that were waiting for it.
     mutating func open(
-        version: UInt16, _ clockDistance: ClockOffset
+        _ clockDistance: ClockOffset
     ) -> [(request: PendingRequest, text: [UInt8])] {
         let first: UInt64
         var waiting: [(request: PendingRequest, text: [UInt8])] = []
@@ -199,7 +199,7 @@ enum LinkState: ~Copyable {
         case .closed(let next): first = next
         case .open: preconditionFailure("cannot open a link that is already open")
         }
-        self = .open(Box(OpenLink(version: version, clockDistance, first: first)))
+        self = .open(Box(OpenLink(clockDistance, first: first)))
         return waiting
     }
 

@@ -40,8 +40,6 @@ struct OpenLink: ~Copyable {
         var isToHolder: Bool
     }
 
-    /// The negotiated protocol version.
-    let version: UInt16
     /// The peer's clock minus this node's.
     private(set) var clockDistance: ClockOffset
     /// True after a request timed out; no new requests are sent while the link is stalled.
@@ -75,8 +73,7 @@ struct OpenLink: ~Copyable {
     private var usualReplyBytes = 0
 
     /// Creates an idle link whose first request gets the number `first`.
-    init(version: UInt16, _ clockDistance: ClockOffset, first: UInt64) {
-        self.version = version
+    init(_ clockDistance: ClockOffset, first: UInt64) {
         self.clockDistance = clockDistance
         oldest = first
         next = first
@@ -243,9 +240,7 @@ struct OpenLink: ~Copyable {
     mutating func beginFrame(
         from start: Int, to end: Int, of request: PendingRequest, at turn: Instant
     ) {
-        guard version >= PeerVersions.unorderedReads, usualReplyBytes < Self.shortReplyBytes else {
-            return lastFrame = nil
-        }
+        guard usualReplyBytes < Self.shortReplyBytes else { return lastFrame = nil }
         lastFrame = LastFrame(
             start: start, end: end, turn: turn, connection: request.connection, slot: request.slot,
             isToHolder: request.isToHolder)

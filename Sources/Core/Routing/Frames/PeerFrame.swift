@@ -37,7 +37,7 @@ public struct PeerFrame: Equatable, Sendable {
     /// The size of a header in bytes.
     @inlinable
     public static var headerBytes: Int { 32 }
-    /// The protocol version that handshake frames always use (``PeerVersions/oldest``).
+    /// The protocol version that handshake frames name, as every release has done.
     public static let greetingVersion: UInt16 = 4
     /// The maximum payload size, enough for a batch of the largest values.
     public static let payloadLimit = 1 << 31

@@ -3,35 +3,14 @@
 
 /// The versions of the peer protocol.
 ///
-/// A release supports at least the versions that the previous release did. The first frame on a
-/// link gives the caller's range of versions, and the reply gives the chosen version. Senders check
-/// the version before using a feature; receivers need not, because messages are self-describing.
+/// A release supports its own version and that of the previous release. The first frame on a link
+/// gives the caller's newest version, and the reply gives the chosen one. Senders check the version
+/// before using a feature; receivers need not, because messages are self-describing.
 public enum PeerVersions {
-    /// The oldest supported protocol version.
-    ///
-    /// Handshake frames always use it.
-    public static let oldest = PeerFrame.greetingVersion
-    /// Adds a more compact encoding for the items sent in a hand-off.
-    public static let shortHandOffs: UInt16 = 5
-    /// A version that is never negotiated, because it could mix up the replies to batched reads.
-    private static let flawed: UInt16 = 6
-    /// Adds unordered read requests, which never wait at the owner and can contain several reads.
-    public static let unorderedReads: UInt16 = 7
-    /// Allows base64 keys that decode to up to 250 bytes, and meta commands that ignore stubs
-    /// (``MetaArguments/ignoresStubs``).
-    public static let longKeys: UInt16 = 8
-    /// Adds prefix flushes through the consensus log, and protocol versions in gossip.
-    public static let prefixFlushes: UInt16 = 9
-    /// Lets a restarted node keep the items that it had before the restart.
-    public static let heritage: UInt16 = 10
-    /// Adds the cluster's setting for soft answers, and the refusal `overtaken`.
-    public static let outageAnswers: UInt16 = 11
-    /// Adds placement by the clients' hash: samples, position functions, homes and crossings.
-    public static let clientHashing: UInt16 = 12
-    /// Lets a node announce a restart in place, and the leader admit its successor at once.
-    public static let restartsInPlace: UInt16 = 13
-    /// Lets near nodes fetch any key, and owners keep a directory of the holders.
-    public static let holderDirectory: UInt16 = 14
+    /// The version of the previous release; each release raises it.
+    public static let oldest: UInt16 = 14
+    /// The release that introduced ``oldest``, and that still serves with the ones before it.
+    public static let oldestRelease = "0.2.0"
     /// Lets nodes with and without a cluster key work together while the cluster gets its key.
     public static let optionalKeys: UInt16 = 15
     /// The newest version that this release supports.
@@ -44,8 +23,7 @@ public enum PeerVersions {
     ///   - newest: The newest version that this node supports.
     /// - Returns: The newest version that both support, or nil if there is none.
     public static func common(with hello: PeerFrame, newest: UInt16 = latest) -> UInt16? {
-        var common = min(newest, newestVersion(in: hello))
-        if common == flawed { common -= 1 }
+        let common = min(newest, newestVersion(in: hello))
         return common >= max(oldest, hello.version) ? common : nil
     }
 
@@ -55,10 +33,16 @@ public enum PeerVersions {
         max(greeting.version, UInt16(clamping: greeting.identifier))
     }
 
+    /// The advice for a node whose version is below ``oldest``.
+    public static var upgradeAdvice: String {
+        "upgrade the whole cluster to Kiln \(oldestRelease) first"
+    }
+
     /// Returns the error message for a peer with no version in common.
     public static func objection(to hello: PeerFrame, newest: UInt16 = latest) -> String {
-        "it supports \(text(hello.version, newestVersion(in: hello))) of the peer protocol, but"
-            + " this node supports \(text(oldest, newest))"
+        let offered = newestVersion(in: hello)
+        return "it supports \(text(hello.version, offered)) of the peer protocol, but this node"
+            + " supports \(text(oldest, newest))" + (offered < oldest ? ": \(upgradeAdvice)" : "")
     }
 
     private static func text(_ oldest: UInt16, _ newest: UInt16) -> String {

@@ -31,8 +31,6 @@ public struct LoopHandOffs {
     struct TargetLink {
         /// The number of times the link has been opened.
         let opening: Int
-        /// The negotiated protocol version.
-        let version: UInt16
         /// A lower bound on the target's current clock.
         let clock: Instant
     }
@@ -195,7 +193,7 @@ public struct LoopHandOffs {
                 continue
             }
             let way = TargetLink(
-                opening: link.pointee.openings, version: open.pointee.version,
+                opening: link.pointee.openings, 
                 clock: open.pointee.clockDistance.reading(at: now))
             send(
                 place, over: way, output: &output.bytes, sent: output.sent, epoch: forwarder.epoch,
@@ -279,7 +277,7 @@ public struct LoopHandOffs {
         let frame = PeerFrame(
             .handOff, payloadCount: 0, identifier: id, epoch: epoch, deadline: way.clock)
         let isReady = compose(
-            place, frame, way.version, &output, sent, shards, at: now, clock, &effects)
+            place, frame, &output, sent, shards, at: now, clock, &effects)
         review(place, isReachable: true, isReady: isReady, progress, at: now, &effects)
     }
 
@@ -295,7 +293,7 @@ public struct LoopHandOffs {
     ///
     /// Returns true if this event loop's shards have little or nothing left to send.
     private mutating func compose(
-        _ place: Int, _ frame: PeerFrame, _ version: UInt16, _ output: inout ByteWriter,
+        _ place: Int, _ frame: PeerFrame, _ output: inout ByteWriter,
         _ sent: Int, _ shards: borrowing some ShardSet, at now: Instant, _ clock: () -> Instant,
         _ effects: inout [Effect]
     ) -> Bool {
@@ -318,9 +316,7 @@ public struct LoopHandOffs {
                 frame.encode(into: &output)
                 shards.use(number) {
                     step = $0.composeHandOff(
-                        departure.id, isShort: version >= PeerVersions.shortHandOffs,
-                        tellsFlushes: version >= PeerVersions.prefixFlushes, at: now,
-                        into: &output)
+                        departure.id, at: now, into: &output)
                 }
                 guard step == .composed else {
                     output.truncate(to: start)

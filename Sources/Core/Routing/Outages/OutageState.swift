@@ -54,7 +54,7 @@ struct OutageState {
 
     /// Records a new routing table, which replaces the one of epoch `previous`.
     mutating func install(_ table: RoutingTable, after previous: UInt64, at now: Instant) {
-        isEnabled = table.topology.givesSoftAnswers
+        isEnabled = table.topology.ring.answersSoftly
         ownSightings.note(previous, at: now)
     }
 
@@ -116,16 +116,5 @@ struct OutageState {
         retry.due = min(retry.due, end)
         if now >= end || !isWhole { retry.giveUp(at: now) }
         return retry
-    }
-}
-
-extension Topology {
-    /// True if soft answers are switched on and no member runs a release without them.
-    ///
-    /// A version of 0 means that the member's release is not recorded. Owed deletes are ordinary
-    /// commands, so they work with any release.
-    public var givesSoftAnswers: Bool {
-        ring.answersSoftly
-            && !members.contains { (1..<PeerVersions.outageAnswers).contains($0.protocolVersion) }
     }
 }

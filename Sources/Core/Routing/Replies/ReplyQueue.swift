@@ -295,9 +295,6 @@ struct ReplyQueue: ~Copyable {
 
     // MARK: Binary clients
 
-    /// True if the client uses the binary protocol and has had a pending request.
-    var awaitsResponses: Bool { responses != nil }
-
     /// Arranges for the next slot's reply to be converted to a binary protocol response.
     mutating func awaitNext(_ response: AwaitedResponse) {
         let next = nextNumber

@@ -19,8 +19,6 @@ final class PeerLink: PeerConnection {
     let slot: Int
     /// The time of the last received bytes.
     @exclusivity(unchecked) var receivedAt = Instant(nanoseconds: 0)
-    /// The peer protocol version negotiated in the handshake.
-    var version = PeerVersions.oldest
 
     init(_ caller: PeerCaller, to member: Member, _ output: SendBuffer, slot: Int) {
         id = member.id

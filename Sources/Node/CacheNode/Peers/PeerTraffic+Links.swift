@@ -65,13 +65,13 @@ extension PeerTraffic {
     ) {
         let heardAt = shared.clock.now
         link.receivedAt = heardAt
-        link.version = PeerVersions.newestVersion(in: welcome)
+        let version = PeerVersions.newestVersion(in: welcome)
         if number == 0 {
             let way = link.tls == nil ? "" : ", over TLS"
-            shared.logger.info("peer \(link.name) reached, protocol \(link.version)\(way)")
+            shared.logger.info("peer \(link.name) reached, protocol \(version)\(way)")
         }
         router.linkOpened(
-            link.slot, version: link.version, clock: welcome.deadline, heardAt: heardAt)
+            link.slot, clock: welcome.deadline, heardAt: heardAt)
         carryOut(&clients, &router)
     }
 

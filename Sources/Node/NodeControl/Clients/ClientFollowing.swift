@@ -92,16 +92,10 @@ final class ClientFollowing {
     }
 
     /// Returns the reason why the cluster would not adopt any proposal, if there is one.
-    static func obstacle(_ topology: Topology, _ control: ControlThread) -> FollowState? {
+    static func obstacle(_ topology: Topology) -> FollowState? {
         if topology.followMode == .off { return .off }
         if topology.crossing != nil { return .crossing }
-        let known = control.instance.swim.members + [control.instance.swim.myself]
-        if known.contains(where: { $0.status.isLive && !speaks($0) }) { return .formerRelease }
         return topology.followMode == .on ? nil : .observing
-    }
-
-    private static func speaks(_ member: SWIMInstance.Member) -> Bool {
-        member.metadata.protocolVersion >= PeerVersions.clientHashing
     }
 
     private func catchUp(with topology: Topology, _ control: ControlThread) {
@@ -154,7 +148,7 @@ final class ClientFollowing {
     private func adopt(_ report: ClientReport, _ control: ControlThread) {
         self.report = report
         let worthTelling: [FollowState] = [
-            .confirming, .observing, .formerRelease, .recentCrossing, .unbalanced,
+            .confirming, .observing, .recentCrossing, .unbalanced,
         ]
         guard worthTelling.contains(report.state), report.function != announced.function,
             control.now >= announced.until, let topology = control.instance.topology,
@@ -197,7 +191,7 @@ final class ClientFollowing {
         view.hasSuspect = control.instance.swim.members.contains { known in
             known.status != .alive && owners.contains { $0.id == known.id }
         }
-        view.obstacle = Self.obstacle(topology, control)
+        view.obstacle = Self.obstacle(topology)
         history.complete(&view, at: control.now)
         return view
     }

@@ -19,8 +19,8 @@ struct ClientsAnswer {
     init(_ report: ClientReport, _ topology: Topology, _ control: ControlThread) {
         (self.report, self.topology, self.control) = (report, topology, control)
         // The table may be a second newer than the report.
-        let obstacle = ClientFollowing.obstacle(topology, control)
-        let isHeld = [.observing, .formerRelease, .crossing].contains(report.state)
+        let obstacle = ClientFollowing.obstacle(topology)
+        let isHeld = [.observing, .crossing].contains(report.state)
         if let obstacle, isHeld || obstacle == .off || obstacle == .crossing {
             state = obstacle
         } else {

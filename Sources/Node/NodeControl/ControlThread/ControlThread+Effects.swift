@@ -23,7 +23,7 @@ extension ControlThread {
         case .sendDatagram(let message, let address): sendDatagram(message, to: address)
         case .sendStream(let message, let address): sendStream(message, to: address)
         case .install(let news):
-            cluster.restart.note(instance.afterOutageInForce)
+            cluster.restart.note(news.topology.ring.afterOutage)
             if let next = tables.add(news) { installOnLoops(next) }
         case .leaseChanged(let lease):
             exchangeRestrictions()

@@ -97,7 +97,7 @@ extension ControlThread {
             "the ring has no room for \(member.name) with weight \(member.weight): reduce the"
                 + " weights of all nodes"
         case .releaseRefused(let name):
-            "\(name) cannot join: its release cannot place keys by the clients' hash; upgrade it"
+            "\(name) cannot join: its release is too old; \(PeerVersions.upgradeAdvice)"
         case .memberChanged(let name, .left): "\(name) has left"
         case .memberChanged(let name, let status): "\(name) is \(status)"
         case .datagramsBlocked(let name, let address, let isBlocked):

@@ -15,7 +15,7 @@ extension ControlThread {
         }
         var json = header()
         json.add("setting", Self.word(topology.ring.answersSoftly))
-        json.add("in_force", Self.word(topology.givesSoftAnswers))
+        json.add("in_force", Self.word(topology.ring.answersSoftly))
         answer(request, json)
     }
 
@@ -32,7 +32,7 @@ extension ControlThread {
         }
         var json = header()
         json.add("setting", topology.ring.afterOutage.name)
-        json.add("in_force", instance.afterOutageInForce.name)
+        json.add("in_force", topology.ring.afterOutage.name)
         answer(request, json)
     }
 
@@ -41,7 +41,7 @@ extension ControlThread {
     /// If they were handed off, they would displace valid items on the other nodes. The
     /// hand-offs still run, and carry the fencing tokens and later writes.
     func evictItemsToBeForgotten() {
-        guard instance.afterOutageInForce != .keep, let topology = instance.topology,
+        guard let topology = instance.topology, topology.ring.afterOutage != .keep,
             let own = topology.members.first(where: { $0.id == instance.id }),
             AddressKeys(of: own, in: topology).includeAllOwned
         else { return }
@@ -68,7 +68,7 @@ extension ControlThread {
 
     /// The lines of `stats cluster` about outages.
     var outageStatistics: [(String, String)] {
-        let answers = Self.word(instance.topology?.givesSoftAnswers == true)
+        let answers = Self.word(instance.topology?.ring.answersSoftly == true)
         return cluster.outages.use { ledger in
             [
                 ("outage_answers", answers), ("soft_answers", "\(ledger.earlyAnswers)"),

@@ -139,8 +139,6 @@ extension ControlThread {
         case .noSuchMember: "there is no member of that name"
         case .memberAlive: "that member is alive: let it leave"
         case .noCluster: "this node belongs to no cluster yet"
-        case .formerRelease: "a node of the cluster runs a release that can't do that: upgrade it"
-        case .memberReturning: "a node is just coming back, try again"
         case .notFollowing:
             "the cluster does not follow its clients: that needs xxh3 placement and kiln follow on"
         }

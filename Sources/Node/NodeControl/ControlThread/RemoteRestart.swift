@@ -17,9 +17,6 @@ enum RemoteRestart {
         guard let known = live.first(where: { $0.metadata.name == name }) else {
             return control.refuse(request, "there is no running member of that name")
         }
-        guard known.metadata.protocolVersion >= PeerVersions.restartsInPlace else {
-            return control.complete(request, .unavailable(control.text(.formerRelease)))
-        }
         let message = Message(
             sender: swim.id, bootID: control.cluster.bootID,
             cluster: control.instance.identity.cluster, receiver: known.id,

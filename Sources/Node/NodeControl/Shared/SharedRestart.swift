@@ -113,9 +113,7 @@ package final class SharedRestart: Sendable {
     /// Records the `--after-outage` that is in force when a routing table arrives.
     func note(_ setting: AfterOutage) { keepsItems.store(setting == .keep, ordering: .releasing) }
 
-    /// False if the cluster keeps all items, for example because a member runs an older release.
-    ///
-    /// Only a cluster without older releases lets a process take its predecessor's place.
+    /// False if the cluster keeps all items.
     package var mayForget: Bool {
         isSuccessor.load(ordering: .acquiring) || !keepsItems.load(ordering: .acquiring)
     }

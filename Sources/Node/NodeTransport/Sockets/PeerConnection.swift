@@ -254,6 +254,9 @@ open class PeerConnection {
             append(.proof, proof)
             try transmit()
         case (.welcome, .proving):
+            guard PeerVersions.newestVersion(in: frame) >= PeerVersions.oldest else {
+                throw PeerFailure(mismatch: PeerVersions.objection(to: frame))
+            }
             guard !isKeyless || PeerVersions.newestVersion(in: frame) >= PeerVersions.optionalKeys
             else {
                 throw PeerFailure(

@@ -334,9 +334,7 @@ extension WholeCluster {
     /// Sends an operator request to a node.
     mutating func ask(_ request: Request, at index: Int) throws(Finding) {
         steward.nextTicket += 1
-        let mustRefuse = mustRefuse(request, at: index)
         try step(.request(request, ticket: steward.nextTicket - 1), on: index)
-        if mustRefuse { try judgeRefusal(of: steward.nextTicket - 1, at: index) }
     }
 
     /// Handles a node's answer to a request.

@@ -14,11 +14,10 @@ extension WholeCluster {
     ) throws(Finding) {
         try judgeCrossing(in: news.topology, on: node)
         try judgeBounds(of: news.topology, on: node)
-        try judgeHeirs(in: news.topology)
+        countWrongHeirs(in: news.topology)
         try judgeSuccessors(in: news.topology)
         try judge(news.topology, of: node)
         noteHomes(in: news.topology)
-        guard !stopIfTooOld(node, for: news.topology) else { return }
         guard let next = process.tables.add(news) else { return world.coverage.add(.tablesQueued) }
         try tellLoops(next, on: node, process)
     }

@@ -79,7 +79,7 @@ extension WholeCluster {
         switch event.kind {
         case .due:
             if link.state != .open { open(link, event.owner) }
-        case .welcome(let clock, let bootID, let receiverLoop, let version):
+        case .welcome(let clock, let bootID, let receiverLoop):
             guard link.state == .greeting else { return }
             link.state = .open
             link.receiverBootID = bootID
@@ -88,7 +88,7 @@ extension WholeCluster {
             link.lastReturn = world.now
             link.leaps = nodes[event.owner.machine].leaps
             loop.router.linkOpened(
-                link.number, version: version, clock: clock,
+                link.number, clock: clock,
                 heardAt: self.clock(of: event.owner.machine))
             try carryOut(loop)
         case .closed:
@@ -106,13 +106,13 @@ extension WholeCluster {
         let receiver = event.link.receiver
         guard let process = nodes[receiver].process, !postpone(action, for: receiver),
             nodes[receiver].id == event.link.member,
-            let version = negotiate(from: event.owner.machine, to: receiver),
+            negotiate(from: event.owner.machine, to: receiver) != nil,
             let delay = delivery(from: receiver, to: event.owner.machine)
         else { return }
         var answer = event
         answer.kind = .welcome(
             clock: clock(of: receiver), bootID: process.bootID,
-            loop: delays.below(Self.loopsPerNode), version: version)
+            loop: delays.below(Self.loopsPerNode))
         world.schedule(.link(answer), after: delay)
     }
 
@@ -211,7 +211,6 @@ extension WholeCluster {
         let frame = ClusterFrame(
             header, payload, operations, link, from: address, node.id, givenUpAt: givenUpAt,
             isMistimed: link.leaps != node.leaps)
-        try judgeVersion(of: frame)
         if header.kind == .handOff, holdsBack(frame) { return }
         link.lastArrival = max(world.now + delay, link.lastArrival)
         if header.kind == .handOff { releaseStragglers(before: frame) }
@@ -236,13 +235,7 @@ extension WholeCluster {
         var slot = first
         var known = connection.asked[slot] ?? []
         guard payload.starts(with: "get".utf8) else {
-            // A node of an older release gets a binary request without the flag that it lacks.
-            let said = known.first {
-                $0.forwarded.bytes == payload
-                    || $0.forwarded.bytes.withUnsafeBytes(MemcacheProtocol.Command.withoutStubFlag)
-                        == payload
-            }
-            guard let said else {
+            guard let said = known.first(where: { $0.forwarded.bytes == payload }) else {
                 throw Finding(
                     "frames say what their clients said", String(decoding: payload, as: UTF8.self))
             }

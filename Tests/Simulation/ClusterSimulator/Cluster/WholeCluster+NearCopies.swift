@@ -30,9 +30,7 @@ extension WholeCluster {
                 near: NearHolders(
                     byteLimit: isTiny ? Self.tinyDirectoryBytes : 1 << 12, secret: random.next()))
         }
-        guard random.chance(permille: permille) || node.weight == 0,
-            node.protocolVersion >= PeerVersions.holderDirectory
-        else { return }
+        guard random.chance(permille: permille) || node.weight == 0 else { return }
         memory.fetches = NearFetches(window: 64, secret: random.next())
         memory.regions = (0...random.below(2)).map { number in
             NearMemory(

@@ -146,7 +146,6 @@ struct WholeCluster {
         assignFounders()
         assignItemFiles()
         assignReleases()
-        assignReleasesToFollow()
     }
 
     /// Draws small limits and short timeouts, so that a short run reaches all of them.

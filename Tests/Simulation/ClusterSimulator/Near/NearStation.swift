@@ -96,9 +96,9 @@ final class NearStation {
         }
     }
 
-    /// Installs a table and adopts its epoch; new links use `version` of the peer protocol.
+    /// Installs a table and adopts its epoch.
     func install(
-        _ topology: Topology, version: UInt16 = PeerVersions.latest, at now: ClockReading
+        _ topology: Topology, at now: ClockReading
     ) throws(PlacementError) {
         let table = try RoutingTable(topology, for: id)
         router.install(ServeGate(table), OwnHandOffs(table, bootID: bootID), ClusterFlushes())
@@ -111,7 +111,7 @@ final class NearStation {
             else { continue }
             links.append((station, number, output))
             router.linkOpened(
-                number, version: version, clock: now.instant, heardAt: now.instant)
+                number, clock: now.instant, heardAt: now.instant)
         }
     }
 }

@@ -106,7 +106,7 @@ extension NearWorld {
 
     /// Installs a table on a station; the near node also learns which keys are hot.
     func install(_ table: Topology, on index: Int) throws(Finding) {
-        try Self.placing { try stations[index].install(table, version: version, at: clock(index)) }
+        try Self.placing { try stations[index].install(table, at: clock(index)) }
         guard index == NearStation.near else { return }
         let keys = (0..<hotKeys).map {
             CoherenceMessage.HotKey(

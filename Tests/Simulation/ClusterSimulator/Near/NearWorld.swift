@@ -81,8 +81,7 @@ struct NearWorld {
     /// The position of each key's last write, and of the last one after which it was absent.
     var done = Array(repeating: 0, count: keyCount)
     var absent = Array(repeating: 0, count: keyCount)
-    /// The protocol version of the links, and the number of keys that are announced as hot.
-    let version: UInt16
+    /// The number of keys that are announced as hot.
     let hotKeys: Int
     /// The end of the near node's pause, and the end of its partition from the owners.
     var (pausedUntil, cutUntil): (Int64, Int64) = (0, 0)
@@ -97,9 +96,7 @@ struct NearWorld {
         self.pool = pool
         let seed = options.seed &* 1_000 &+ UInt64(episode)
         random = SeededGenerator(seed: seed, purpose: 40)
-        let isOlder = (options.seed &+ UInt64(episode)).isMultiple(of: 3)
-        version = isOlder ? PeerVersions.holderDirectory - 1 : PeerVersions.latest
-        hotKeys = isOlder ? Self.keyCount : random.below(Self.keyCount)
+        hotKeys = random.below(Self.keyCount)
         world = World(machines: 3, seed: seed, isTraced: options.isTraced)
         var clocks: [NodeClock] = []
         for _ in 0..<3 { clocks.append(Machine.anyClock(at: 0, &random)) }

@@ -61,7 +61,7 @@ public enum CoverageEvent: Int, CaseIterable, Sendable {
     case successorsStarted, successorsLate, restartsUnsupported, restartsUnnoticed, killsInRestarts
     case commandsPassedOn, deletesInherited
     // Whole nodes: older releases.
-    case olderLinks, olderHandOffMessages, upgrades, flushesRefusedForOlder
+    case olderLinks, upgrades
     // Whole nodes: fill leases.
     case fillsGranted, fillsStored, fillsRefused, fillsReleased, fillsHeldBack
     case fillsAwaited, fillsEnded
@@ -146,7 +146,7 @@ extension CoverageEvent {
         .restartsWithItems, .clustersStopped, .memoryFilesReopened, .savedItemsLoaded,
         .savedItemsRepacked, .itemFilesRefused, .changesWhileLoading, .wrongHeirs, .flushesMissed,
         .flushFloods, .keptInMemoryServed, .keptOnDiskServed, .keptWhileAwayServed,
-        .keptItemsDemanded, .olderLinks, .olderHandOffMessages, .upgrades, .flushesRefusedForOlder,
+        .keptItemsDemanded, .olderLinks, .upgrades,
         .successorsStarted, .successorsLate, .restartsUnsupported, .restartsUnnoticed,
         .killsInRestarts, .commandsPassedOn, .deletesInherited,
         .lateTables, .weightsChanged, .linksStalled, .stragglers, .killsInHandOffs,

@@ -6,14 +6,6 @@ import Primitives
 import Routing
 
 extension WholeCluster {
-    /// Gives every node a release that can follow, if the cluster follows from its founding.
-    func assignReleasesToFollow() {
-        guard following.isForced || ring.placement.followsClients else { return }
-        for node in nodes {
-            node.protocolVersion = max(node.protocolVersion, PeerVersions.clientHashing)
-        }
-    }
-
     /// Sometimes asks a node for another function, other homes or another follow mode.
     mutating func follow(at index: Int) throws(Finding) {
         guard following.kind != nil, let topology = nodes[index].process?.control.topology else {
@@ -38,29 +30,7 @@ extension WholeCluster {
     ) throws(Finding) {
         let homes = following.homes(for: function, among: nodes.map(\.id))
         world.note("policy: follow \(function.text) at \(nodes[index].name), \(homes.stretches)")
-        let older = nodes.first {
-            $0.protocolVersion < PeerVersions.clientHashing
-                && topology.memberIndex(of: $0.id) != nil
-        }
         try ask(.follow(function, homes), at: index)
-        guard let older else { return }
-        guard let last = steward.lastAnswer, last.ticket == steward.nextTicket - 1,
-            case .refused = last.answer
-        else {
-            throw Finding(
-                "nothing is followed next to an older member",
-                "\(nodes[index].name) accepts a function, and \(older.name) cannot read it")
-        }
-    }
-
-    /// Stops and upgrades a node whose release cannot read a table, and returns true if it did.
-    mutating func stopIfTooOld(_ node: ClusterNode, for topology: Topology) -> Bool {
-        guard node.protocolVersion < PeerVersions.clientHashing, topology.placement.followsClients
-        else { return false }
-        world.note("\(node.name) cannot read table \(topology.epoch), and is upgraded")
-        stop(node.index, losingPower: false, forHowLong: 1_000_000_000)
-        node.protocolVersion = PeerVersions.latest
-        return true
     }
 
     /// Describes what a cluster that follows its clients still has to do; nil if it is done.
@@ -69,7 +39,7 @@ extension WholeCluster {
         if let crossing = topology.crossing {
             return "the crossing to \(crossing.function) has not"
                 + (crossing.hasBegun ? " ended" : " begun")
-                + "; renewals \(Relabelling(topology).renewals)"
+                + "; restampings \(Relabelling(topology).restampings)"
         }
         guard topology.followMode != .off else { return "the cluster follows although it is off" }
         let overrides = control.state.operatorOverrides

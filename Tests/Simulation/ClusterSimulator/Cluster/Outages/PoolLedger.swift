@@ -30,8 +30,6 @@ struct PoolLedger {
     /// The newest table seen, and the newest epoch in which items were forgotten.
     var table: Topology?
     var forgettingEpoch: UInt64 = 0
-    /// True if a node has run an older release, next to which nothing is forgotten.
-    var hasOlderRelease = false
 
     init(_ options: SimulationOptions, keys: Int) {
         random = SeededGenerator(seed: options.seed, purpose: 61)

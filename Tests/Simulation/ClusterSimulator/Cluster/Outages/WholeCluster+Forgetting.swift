@@ -21,9 +21,6 @@ extension WholeCluster {
         guard topology.epoch > pool.table?.epoch ?? 0 else { return }
         let previous = pool.table
         pool.table = topology
-        if nodes.contains(where: { $0.protocolVersion < PeerVersions.clientHashing }) {
-            pool.hasOlderRelease = true
-        }
         for member in topology.members where pool.admissions[member.id] == nil {
             pool.admissions[member.id] = world.now
         }
@@ -86,7 +83,7 @@ extension WholeCluster {
     ) throws(Finding) {
         let (node, (home, since)) = (nodes[connection.machine], pool.homes[operation.key])
         let start = pool.starts[node.index]
-        guard home.includes(node.index), !pool.hasOlderRelease, !founding.isNear(node.index),
+        guard home.includes(node.index), !founding.isNear(node.index),
             operation.kind != .flush, let process = node.process,
             process.bootID == connection.bootID, let admission = pool.admissions[node.id],
             max(since, admission) + PoolLedger.spreading < start, !isInPlace(process)
@@ -117,9 +114,7 @@ extension WholeCluster {
     /// The later drills demand that restarts keep items.
     mutating func dropWrites() throws(Finding) {
         let isFollowing = pool.table?.placement.clientsChooseNode == true
-        if nodes.allSatisfy({ $0.protocolVersion >= PeerVersions.clientHashing }),
-            pool.random.chance(permille: isFollowing ? 700 : 200)
-        {
+        if pool.random.chance(permille: isFollowing ? 700 : 200) {
             try choose(isFollowing && pool.random.chance(permille: 800) ? .auto : .forget)
             let victims = nodes.filter { node in
                 node.index != leader && node.weight > 0

@@ -87,13 +87,11 @@ extension WholeCluster {
         let deleted = own.filter { _ in isLoading && keeping.chance(permille: 500) }
         for key in deleted { try change(key, by: .delete, through: runningNodes) }
         try awaitHeirs()
-        // Items may be lost if arcs moved meanwhile, or if a member does not support inheriting.
+        // Items may be lost if arcs moved meanwhile.
         let stayed = topologies.allSatisfy { number, topology in
             number < epoch || topology.handOffs.isEmpty && topology.memberIndex(of: node.id) != nil
         }
-        guard stayed, nodes.allSatisfy({ $0.protocolVersion >= PeerVersions.heritage }) else {
-            return
-        }
+        guard stayed else { return }
         for key in own where prefix.map({ !keys[key].starts(with: $0) }) ?? true {
             guard let value = written[key], !deleted.contains(key) else { continue }
             let read = try carryOut(.gets, key, at: node.index)
@@ -127,8 +125,7 @@ extension WholeCluster {
 
     /// Flushes so many prefixes that the cluster forgets those that an absent node has missed.
     private mutating func floodWithFlushes(while absent: ClusterNode) throws(Finding) {
-        guard let leader, let before = nodes[leader].process?.control.state.flushes.forgotten,
-            nodes.allSatisfy({ $0.protocolVersion >= PeerVersions.prefixFlushes })
+        guard let leader, let before = nodes[leader].process?.control.state.flushes.forgotten
         else { return }
         var count = 0
         while absent.process == nil, let control = nodes[leader].process?.control {

@@ -28,7 +28,6 @@ extension WholeCluster {
         let clocks = node.keeper.clocks(at: world.now)
         let usesFiles =
             (node.keeper.usesMemoryFile || node.keeper.saves) && !node.keeper.skipsFiles
-            && node.protocolVersion >= PeerVersions.heritage
         node.keeper.skipsFiles = false
         guard usesFiles else { return emptyItems(of: node, clocks, isLasting: false) }
         var items =

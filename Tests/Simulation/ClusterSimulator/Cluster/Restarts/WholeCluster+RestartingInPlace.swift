@@ -65,7 +65,6 @@ extension WholeCluster {
         switch effect {
         case .enter(let stage):
             world.note("\(node.name) is \(stage)")
-            if stage == .retiring { try judgeReleases(beside: node, process) }
             for loop in process.loops {
                 process.restart.orders[loop.number].append(stage)
                 wake(loop.address, after: restarts.random.within(1_000...500_000))
@@ -234,18 +233,6 @@ extension WholeCluster {
 
     // MARK: Observing
 
-    private func judgeReleases(beside node: ClusterNode, _ process: ClusterProcess) throws(Finding)
-    {
-        for older in nodes
-        where older.protocolVersion < PeerVersions.restartsInPlace
-            && process.control.topology?.memberIndex(of: older.id) != nil
-        {
-            throw Finding(
-                "no node restarts in place next to an older member",
-                "\(node.name) does, and \(older.name) has version \(older.protocolVersion)")
-        }
-    }
-
     /// Checks that a process that gives its lease back serves nothing, not even through copies.
     private func judgeStop(of node: ClusterNode, _ process: ClusterProcess) throws(Finding) {
         let now = clock(of: node.index)
@@ -283,9 +270,6 @@ extension WholeCluster {
 
     /// Restarts a node of a healthy cluster in place under load; no request may fail.
     mutating func restartUnderLoad() throws(Finding) {
-        guard nodes.allSatisfy({ $0.protocolVersion >= PeerVersions.restartsInPlace }) else {
-            return
-        }
         try awaitCalm()
         let isLeader = restarts.random.chance(permille: 400)
         guard let index = isLeader ? leader : restarts.random.pick(Array(nodes.indices)),
