@@ -5,6 +5,9 @@ public import Primitives
 import Storage
 
 extension NearFetch {
+    /// The least time to live for which a copy in shared memory is worth keeping.
+    private static let leastNanoseconds: Int64 = 1_000_000_000
+
     /// Lists the near node as a holder of the key if it may keep a copy, and describes the item.
     ///
     /// The caller executes the frame's read afterwards. The item cannot change in between without
@@ -35,7 +38,7 @@ extension NearFetch {
             guard grant.valueCount <= RegionShape.valueLimit else {
                 return grant.refusal = .tooLarge
             }
-            guard grant.nanosecondsLeft ?? .max >= ShardInstance.leastShownNanoseconds else {
+            guard grant.nanosecondsLeft ?? .max >= Self.leastNanoseconds else {
                 return grant.refusal = .expiring
             }
         } else if !keepsMiss || shard.store.isReopening {

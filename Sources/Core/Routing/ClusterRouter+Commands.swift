@@ -5,7 +5,7 @@
 // the replies to the connection's earlier commands, which are queued first to preserve the order.
 internal import Coherence
 public import DataPlane
-public import MemcacheProtocol
+internal import MemcacheProtocol
 internal import Placement
 public import Primitives
 
@@ -18,48 +18,8 @@ extension ClusterRouter {
 
     // MARK: Forwarding
 
-    /// Decides how to route a command whose key this node does not currently serve.
-    ///
-    /// - Parameters:
-    ///   - command: The command.
-    ///   - key: The command's key.
-    ///   - hash: The key's hash.
-    ///   - place: Where the key is served, according to the gate.
-    ///   - isAlone: True if the client has sent no other commands. Pipelined commands always go to
-    ///     the owner, which keeps them in order.
-    ///   - connection: The connection's number, if it has one.
-    /// - Returns: The route.
-    public mutating func route(
-        _ command: borrowing Command, _ key: RawSpan, _ hash: KeyHash, _ place: KeyPlace,
-        isAlone: Bool, of connection: ConnectionNumber?
-    ) -> KeyRoute {
-        guard let gate else { return .refused(place.refusal) }
-        if place.isElsewhere, command.isAnsweredByCopy, let held = heldKey(key, hash),
-            !forwarder.links.isHeld(at: Int(held.owner))
-        {
-            return .copy(held)
-        }
-        if case .other(let owner) = place {
-            guard isAlone, !copies.roles.isEmpty, command.isCopyRead,
-                connection.map({ replies.mayAskHolder(hash, of: $0) }) != false
-            else { return .member(owner, isToHolder: false) }
-            let reader = copies.reader(of: key, hash, ownedBy: owner, gate, forwarder)
-            return .member(reader, isToHolder: reader != owner)
-        }
-        // A write waits until this node may serve its key, whereas a read misses at once.
-        guard ForwardFailure(command).isOfChange, !replies.isPeer(connection) else {
-            return .refused(place.refusal)
-        }
-        // A node that is not a member, but owes a delete, stands for itself after the last member.
-        let own = gate.pointee.table.ownIndex ?? gate.pointee.table.topology.members.count
-        if place == .withheld, forwarder.outages.admits(command, at: now.instant) {
-            return .member(own, isToHolder: false)
-        }
-        return place == .unsettled ? .member(own, isToHolder: false) : .refused(place.refusal)
-    }
-
-    /// Forwards a command to the member that ``route(_:_:_:_:isAlone:of:)`` chose.
-    public mutating func forward(
+    /// Forwards a command to the member that its route names.
+    mutating func forward(
         _ command: borrowing PeerCommand, _ text: UnsafeRawBufferPointer, to member: Int,
         of connection: ConnectionNumber, behind reply: inout ReplyBuffer
     ) {
@@ -76,7 +36,7 @@ extension ClusterRouter {
     }
 
     /// Adds a key of a multi-key read to the batch that will be sent to the key's owner.
-    public mutating func gather(
+    mutating func gather(
         _ key: UnsafeRawBufferPointer, _ hash: KeyHash, _ verb: Verb, exptime: Int32,
         for member: Int, of connection: ConnectionNumber, behind reply: inout ReplyBuffer
     ) {
@@ -92,72 +52,12 @@ extension ClusterRouter {
         line.send(behind: &reply, &forwarder, host)
     }
 
-    /// Forwards a binary request as the equivalent text command, or refuses it if `member` is nil.
-    public mutating func forward(
-        binary request: KeyedCommand, to member: Int?, isToHolder: Bool,
-        of connection: inout RoutedConnection, behind reply: inout ReplyBuffer
-    ) {
-        guard case .binary(let received, let head) = request.form else {
-            preconditionFailure("a text command is forwarded as it was received")
-        }
-        let (verb, key) = (received.command.pointee.verb, request.key)
-        let failure = ForwardFailure(received.command.pointee)
-        guard let member else {
-            return head.pointee.appendWithheld(
-                key.bytes, isChange: failure.isOfChange, to: &reply.bytes)
-        }
-        let isText = Command.isText(key.bytes)
-        let text = request.translated(received)
-        let queue = queue(of: &connection)
-        defer { withExtendedLifetime(text) {} }
-        awaitResponse(head.pointee, key, of: queue, behind: &reply)
-        // Only a plain `gets` may share a frame with other reads.
-        var command = PeerCommand(
-            head.pointee.opcode.verb ?? verb, request.hash,
-            verb == .gets && !isText ? .metaMiss : failure)
-        command.isToHolder = isToHolder
-        command.mayFill = received.command.pointee.becomesMetaGet(isText: isText)
-        forward(command, text.unsafeBytes, to: member, of: queue, behind: &reply)
-    }
-
     // MARK: Copies
 
     /// Returns the owner and lease of a key that this node may hold a copy of, otherwise nil.
-    public func heldKey(_ key: RawSpan, _ hash: KeyHash) -> HeldKey? {
+    func heldKey(_ key: RawSpan, _ hash: KeyHash) -> HeldKey? {
         guard !copies.roles.isEmpty, let gate else { return nil }
-        return copies.heldKey(key, hash, gate, forwarder.links)
-    }
-
-    /// Answers a read from a near node's shared memory; if this returns nil, forward it next.
-    public mutating func answer(
-        _ read: NearRead, of connection: ConnectionNumber?, into reply: inout ReplyBuffer
-    ) -> CommandResult? { copies.answer(read, of: connection, forwarder, into: &reply.bytes) }
-
-    /// Calls `read` to answer from a local copy, unless the read would overtake an earlier command.
-    ///
-    /// If the copy is missing, this requests it from the key's owner. `awaited` is called if that
-    /// request is now in flight.
-    ///
-    /// - Returns: The route that the read must take instead, or nil if it was answered.
-    @inlinable @inline(__always)
-    public mutating func readCopy(
-        _ key: UnsafeRawBufferPointer, _ hash: KeyHash, _ held: HeldKey,
-        of connection: ConnectionNumber?, by read: () -> Bool, awaited: () -> Void = {}
-    ) -> KeyRoute? {
-        let mayRead = connection.map { !replies.mustFollow(hash, of: $0) } ?? true
-        if mayRead && read() { return nil }
-        return miss(key, hash, held, of: connection, fetches: mayRead, awaited)
-    }
-
-    @usableFromInline
-    mutating func miss(
-        _ key: UnsafeRawBufferPointer, _ hash: KeyHash, _ held: HeldKey,
-        of connection: ConnectionNumber?, fetches: Bool, _ awaited: () -> Void
-    ) -> KeyRoute {
-        if fetches && copies.fetch(key, hash, held, &forwarder) { awaited() }
-        // A peer's request must not be forwarded again, so the peer has to ask the owner itself.
-        return replies.isPeer(connection)
-            ? .refused(.moved) : .member(Int(held.owner), isToHolder: false)
+        return copies.heldKey(key, hash, gate)
     }
 
     /// Invalidates all copies of keys that are no longer hot.
@@ -177,7 +77,7 @@ extension ClusterRouter {
     ///   - connection: The client's connection, whose later commands wait too.
     ///   - reply: The replies built so far for the connection.
     /// - Returns: False if the command does not wait.
-    public mutating func awaitFill(
+    mutating func awaitFill(
         _ command: borrowing Command, _ text: [UInt8], lostFrom start: Int?,
         of connection: ConnectionNumber, behind reply: inout ReplyBuffer
     ) -> Bool {
@@ -211,7 +111,7 @@ extension ClusterRouter {
     }
 
     private func end(ofWait milliseconds: UInt32) -> Instant {
-        now.instant.advanced(by: .milliseconds(min(milliseconds, Self.longestWaitMilliseconds)))
+        now.instant.advanced(by: min(.milliseconds(milliseconds), WaitReason.fill.timeout ?? .zero))
     }
 
     private mutating func begin(

@@ -27,7 +27,7 @@ extension ClusterRouter {
             switch frame.kind {
             case .refused: throw .refused(String(decoding: payload, as: UTF8.self))
             case .coherence: answers.append(try CoherenceMessage(payload, of: node))
-            case .restart: try LinkHold.receive(RestartSignal(payload), over: link, &forwarder)
+            case .restart: try forwarder.receive(RestartSignal(payload), over: link)
             case .handOff:
                 var effects: [LoopHandOffs.Effect] = []
                 guard
@@ -158,13 +158,6 @@ extension ClusterRouter {
         replies.isPeer(connection) ? served : nil
     }
 
-    /// Records that a command in the current request was refused.
-    ///
-    /// For a multi-key read, the refused key is a miss and the other keys are still answered.
-    public mutating func refuseCommand(_ reason: ServeGate.Refusal, isPart: Bool) {
-        if !isPart { served?.refusal = reason }
-    }
-
     /// Finishes the reply to another node's request.
     ///
     /// If the request was refused, the reply carries `text` so that the sender can retry it.
@@ -179,7 +172,7 @@ extension ClusterRouter {
         for pin in pins { host.use(pin.shard) { $0.unpin(pin.value.token) } }
         // Only replies to writes are delayed, and those never reference values in a shard.
         guard isSlowed, reply.splices.isEmpty else { return }
-        slowed.delay(Array(reply.bytes.unsafeBytes[start...]), to: connection, at: now.instant)
+        throttle(Array(reply.bytes.unsafeBytes[start...]), of: connection)
         reply.bytes.truncate(to: start)
     }
 

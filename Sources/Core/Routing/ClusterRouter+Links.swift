@@ -17,6 +17,9 @@ extension ClusterRouter {
         forwarder.opened(link, clock: clock, heardAt: heardAt)
     }
 
+    /// Returns true if the node at the other end of a link is restarting in place.
+    public func isHeld(link: Int) -> Bool { forwarder.links[link]?.pointee.hold != nil }
+
     /// Fails all requests on a link that broke or could not be opened.
     public mutating func linkClosed(_ link: Int) { forwarder.closed(link) }
 
@@ -49,14 +52,6 @@ extension ClusterRouter {
     public mutating func broadcast(_ message: [UInt8]) { forwarder.broadcast(message) }
 
     // MARK: Backpressure
-
-    /// Returns true if the link to a member is so backlogged that new client requests must wait.
-    public func isLinkBusy(to member: Int) -> Bool { forwarder.links.isBusy(at: member) }
-
-    /// Registers a paused connection to be resumed once the link to a member is less busy.
-    public mutating func block(_ connection: ConnectionNumber, on member: Int) {
-        forwarder.block(connection, on: member)
-    }
 
     /// Resumes the connections blocked on a link that has room again or has become unusable.
     public mutating func resumeBlocked(on link: Int) { forwarder.resumeBlocked(on: link) }

@@ -2,17 +2,18 @@
 //
 //     frames arrive ────▶ replies complete requests; coherence replies are queued
 //     iteration begins ─▶ read the clock and lease; store and invalidate copies; resume peers
-//     commands ─────────▶ `place`, then `execute` here, or `route` to a copy or the owner
+//     commands ─────────▶ `place`, then `execute` here, or `route` and `dispatch`
 //     iteration ends ───▶ invalidations, fills, retries, hand-offs; then each link's timeouts
 //
 //     Forwarder         forwarded requests, retries and timeouts; contains `ReplyOrder`
-//     FlushBarrier      commands that wait for an earlier flush
+//     Waits             paused connections, parked commands and held replies (`WaitReason`)
+//     FlushBarrier      the flushes that later commands must not overtake
 //     LoopOutages       soft answers and owed deletes, while a key has no owner
 //     GatheredLine      a multi-key retrieval whose keys have several owners
 //     CopyKeeper        copies of other nodes' keys; on a near node, through its `NearKeeper`
 //     DeferredCommands  writes that wait until copies of this node's keys are invalidated
 //     LoopFills         fill leases, and the reads that wait for them
-//     LoopHandOffs      incoming and outgoing arcs; `SlowedClients` throttles their writers
+//     LoopHandOffs      incoming and outgoing arcs
 //     RouterRestart     this node's restart in place; `LinkHold` holds requests during another's
 public import Coherence
 internal import DataPlane
@@ -30,16 +31,20 @@ public struct ClusterRouter: ~Copyable {
     /// The requests to other nodes, and the links that carry them.
     @usableFromInline var forwarder: Forwarder
     var line = GatheredLine()
+    /// The buffer for the command line that forwards a single key.
+    var loneKey = RetrievalText()
+    @usableFromInline var routed = RoutedCommands()
     var copies: CopyKeeper
     var deferred: DeferredCommands
     var fills: LoopFills
     var handOffs: LoopHandOffs
-    var slowed = SlowedClients()
     var outages: LoopOutages
     var restart = RouterRestart()
     @usableFromInline var barrier = FlushBarrier()
 
     let host: any RouterHost
+    /// The node's read leases, or nil on a standalone node.
+    @usableFromInline let leases: LeaseCells?
     /// The node's boot ID.
     private let bootID: UInt64
     /// The gate that decides where each key is served, or nil if the node is not in a cluster.
@@ -83,6 +88,7 @@ public struct ClusterRouter: ~Copyable {
         balance: ReadBalance = .twoChoices, parser: RequestParser = RequestParser()
     ) {
         self.host = host
+        leases = host.leaseCells
         self.bootID = bootID
         self.isClustered = isClustered
         isActive = isClustered
@@ -118,7 +124,6 @@ public struct ClusterRouter: ~Copyable {
         }
         let effect = forwarder.effects[effectsDone]
         effectsDone += 1
-        if case .resume(let connection) = effect { fills.reads.forget(connection) }
         return effect
     }
 
@@ -133,13 +138,6 @@ public struct ClusterRouter: ~Copyable {
 
     // MARK: Connections
 
-    /// Returns true if a paused connection may resume.
-    public mutating func mayResume(_ connection: ConnectionNumber) -> Bool {
-        guard replies.mayResume(connection) else { return false }
-        fills.reads.forget(connection)
-        return true
-    }
-
     /// Removes a reply queue, ends its fill leases, and returns the change in buffered bytes.
     mutating func disconnect(_ connection: ConnectionNumber) -> Int {
         fills.disconnect(connection, &forwarder)
@@ -152,6 +150,7 @@ public struct ClusterRouter: ~Copyable {
     /// Sets the current time and rereads the serve lease.
     public mutating func readLease(at now: ClockReading) {
         self.now = now
+        routed.removeAll()
         forwarder.begin(at: now.instant)
         guard let gate, case let lease = host.lease else { return }
         gate.pointee.begin(lease, at: now.instant)
@@ -167,7 +166,8 @@ public struct ClusterRouter: ~Copyable {
     public mutating func beginTurn(at now: ClockReading) {
         readLease(at: now)
         if !answers.isEmpty { takeAnswers() }
-        forwarder.replies.resumeForTable(at: now.instant, effects: &forwarder.effects)
+        if !barrier.released.isEmpty { barrier.released = [] }
+        if now.instant >= forwarder.waits.nextEnd { endOverdueWaits() }
         forwarder.reads.beginTurn(
             forwarder.links, forwarder.replies.connections, at: now.instant,
             effects: &forwarder.effects)
@@ -185,10 +185,9 @@ public struct ClusterRouter: ~Copyable {
         if restart.isBusy { restart.step(host, &forwarder) }
         guard gate != nil else { return }
         copies.renewLeases(bootID: bootID, &forwarder)
-        if !forwarder.retries.isEmpty { outages.resend(&forwarder) }
+        if forwarder.waits.parked.reasons[.owner] { outages.resend(&forwarder) }
         if outages.waitMilliseconds(forwarder) != nil { outages.step(&forwarder) }
         forwarder.reads.finishTurn(forwarder.links, forwarder.replies.connections, at: now.instant)
-        if slowed.isActive { slowed.release(&forwarder) }
         if handOffs.isActive { handOffs.drive(host, forwarder) }
     }
 
@@ -198,21 +197,22 @@ public struct ClusterRouter: ~Copyable {
         if let due = fills.waitMilliseconds { wait = min(wait, due) }
         if let due = forwarder.reads.waitMilliseconds { wait = min(wait, due) }
         // Wake up soon to retry, because a routing table change usually completes quickly.
-        if !forwarder.retries.isEmpty { wait = min(wait, 3) }
+        if forwarder.waits.parked.reasons[.owner] { wait = min(wait, 3) }
         if forwarder.outages.isWatching { wait = min(wait, LinkWatch.checkMilliseconds) }
         if let due = restart.waitMilliseconds(forwarder) { wait = min(wait, due) }
         if let due = outages.waitMilliseconds(forwarder) { wait = min(wait, due) }
         if deferred.isWaiting { wait = min(wait, DeferredCommands.stepMilliseconds) }
-        if let due = copies.renewalDue {
+        let due = min(copies.renewalDue ?? Waits.never, forwarder.waits.nextEnd)
+        if due != Waits.never {
             wait = min(wait, max(0, (due.nanoseconds - now.instant.nanoseconds) / 1_000_000 + 1))
         }
         if handOffs.isActive { wait = min(wait, handOffs.waitMilliseconds) }
-        return slowed.isActive ? min(wait, 1) : wait
+        return wait
     }
 
     /// Removes expired copies, and records of expired holders, from this event loop's shards.
     public func sweepCopies() {
-        guard let leases = host.leaseCells, case let now = now.instant else { return }
+        guard let leases, case let now = now.instant else { return }
         host.forEach(of: host.loop, among: host.loops) { shard in
             deferred.sweep(&shard, at: now)
             if shard.remoteCopies.count > 0 {

@@ -43,8 +43,7 @@ extension ClusterRouter {
 
     /// Checks all of the router's state, for tests and simulations.
     ///
-    /// The cost is proportional to the size of the state. The checks assume that clients read their
-    /// replies immediately.
+    /// The cost is proportional to the size of the state.
     ///
     /// - Throws: ``BrokenInvariant`` for the first violation.
     package func checkInvariants() throws(BrokenInvariant) {
@@ -60,8 +59,8 @@ extension ClusterRouter {
                 throw BrokenInvariant(description: "\(number) is waiting past its deadline")
             }
             for slot in queue.pointee.reservedNumbers
-            where read?.slot != slot && !deferred.awaits(slot, of: number) {
-                throw BrokenInvariant(description: "reply \(slot) of \(number) has no source")
+            where (read?.slot == slot) == deferred.awaits(slot, of: number) {
+                throw BrokenInvariant(description: "reply \(slot) of \(number) lacks one source")
             }
         }
     }
@@ -79,10 +78,8 @@ extension Forwarder {
                 }
                 open.pointee.forEach { claims.add($0) }
             }
-            for (request, _) in link.pointee.unsent { claims.add(request) }
         }
-        for retry in retries.waiting { claims.add(retry.request) }
-        for write in outages.doubtful { claims.add(write.request) }
+        for command in waits.parked.all { claims.add(command.request) }
         claims.sort()
         for queue in replies.connections.queues {
             let broken = queue.pointee.brokenInvariant ?? claims.objection(to: queue.pointee)
@@ -91,22 +88,24 @@ extension Forwarder {
             }
         }
         try checkRetries()
-        try checkBlocked()
+        try checkPauses()
     }
 
-    /// Checks that each connection blocked on a busy link is in that link's list exactly once.
-    private func checkBlocked() throws(BrokenInvariant) {
-        var missing = replies.connections.queues.reduce(0) { $0 + $1.pointee.blockedBy.count }
-        for (number, place) in links.places.enumerated() {
-            for connection in place?.pointee.blocked ?? [] {
-                missing -= 1
-                let queue = replies.connections.find(connection)
-                guard queue?.pointee.blockedBy.contains(number) != true else { continue }
-                throw BrokenInvariant(description: "link \(number) lists an unblocked connection")
+    /// Checks that every pause has a reason that will end.
+    private func checkPauses() throws(BrokenInvariant) {
+        for queue in replies.connections.queues where !queue.pointee.pauses.isEmpty {
+            let number = queue.pointee.number
+            for reason in WaitReason.allCases
+            where queue.pointee.pauses[reason] && !queue.pointee.willEnd(reason) {
+                let pause = waits.paused.first { $0.connection == number && $0.reason == reason }
+                let willEnd = pause.map {
+                    $0.end == Waits.never
+                        ? links[Int($0.subject)]?.pointee.hasBlocked == true
+                        : waits.nextEnd <= $0.end
+                }
+                guard willEnd != true else { continue }
+                throw BrokenInvariant(description: "\(number) is paused for \(reason) for ever")
             }
-        }
-        guard missing == 0 else {
-            throw BrokenInvariant(description: "\(missing) blocked connections are in no list")
         }
     }
 
@@ -114,7 +113,7 @@ extension Forwarder {
     /// paused.
     private func checkRetries() throws(BrokenInvariant) {
         var last: [ConnectionNumber: Int] = [:]
-        for retry in retries.waiting {
+        for retry in waits.parked[.owner] {
             let request = retry.request
             if let before = last.updateValue(request.slot, forKey: request.connection),
                 before > request.slot
@@ -123,7 +122,7 @@ extension Forwarder {
                     description: "request \(request.slot) would be resent after \(before)")
             }
             guard let queue = replies.connections.find(request.connection) else { continue }
-            if !queue.pointee.isPaused {
+            if !queue.pointee.pauses[.order] {
                 throw BrokenInvariant(
                     description: "commands after request \(request.slot) can overtake it")
             }

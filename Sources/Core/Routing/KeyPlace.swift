@@ -17,8 +17,8 @@ public enum KeyPlace: Equatable, Sendable {
     case unsettled
     /// Another node owns the key, and the request has already been forwarded once.
     case moved
-    /// A write must wait, because an earlier `flush_all` has not finished, or for the first table.
-    case flushing
+    /// The connection is paused, because its write must wait for a flush or for the first table.
+    case paused
 
     /// Creates a place from the serve gate's decision about a key.
     ///
@@ -39,7 +39,7 @@ public enum KeyPlace: Equatable, Sendable {
     var isElsewhere: Bool {
         switch self {
         case .other, .moved: true
-        case .here, .withheld, .stale, .unsettled, .flushing: false
+        case .here, .withheld, .stale, .unsettled, .paused: false
         }
     }
 

@@ -77,8 +77,6 @@ public enum RouterEvent: Sendable {
     case itemsRenewed(epoch: UInt64)
     /// This many bytes of hand-off data were sent.
     case sentHandOffBytes(Int)
-    /// The copy of a key was stored.
-    case copyStored([UInt8], KeyHash)
     /// The copy of a key was invalidated, and the acknowledgement is about to be sent to its owner.
     case copyEnded(KeyHash)
     /// All copies of this node's keys on other nodes have been invalidated or have expired.

@@ -94,9 +94,6 @@ enum CommandGroup: Int, CaseIterable {
     case get, set, touch, delete, arithmetic, metaGet, metaSet, metaDelete, metaArithmetic, other
     /// A pseudo-group for the CPU time of storage commands that grew an index.
     case indexGrowth
-
-    /// True if a reply may contain a value and can therefore be large.
-    var mayReturnValue: Bool { self == .get || self == .metaGet || self == .touch }
 }
 
 /// The path that a command took, for latency measurements.

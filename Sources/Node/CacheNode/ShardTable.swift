@@ -9,6 +9,7 @@ internal import Logging
 internal import NodeMemory
 internal import NodeTransport
 internal import Primitives
+internal import Routing
 internal import Storage
 internal import Synchronization
 
@@ -271,5 +272,12 @@ struct ShardTable: Sendable {
         -> sending R
     {
         access.withShard(number, body)
+    }
+}
+
+extension ShardAccess: ShardSet {
+    @inline(__always)
+    func use<Result: Sendable>(_ number: Int, _ body: (inout ShardInstance) -> Result) -> Result {
+        withShard(number) { body(&$0) }
     }
 }

@@ -12,7 +12,7 @@ import Testing
 @Suite struct ConnectionStateTests {
     /// A state in which a test can start.
     enum Start: CaseIterable {
-        case login, commands, swallowing, streaming, paused, awaitingFill, unread, closing, closed
+        case login, commands, swallowing, streaming, paused, unread, closing, closed
     }
 
     private struct EndlessStream: ReplyStream {
@@ -28,8 +28,7 @@ import Testing
         case .login, .commands: break
         case .swallowing: state.beginSwallowing(bytes: 7)
         case .streaming: _ = state.beginStream(EndlessStream())
-        case .paused: state.pause(for: .flush)
-        case .awaitingFill: state.pause(for: .fill)
+        case .paused: state.pause()
         case .unread: state.block(on: PendingOutput(bytes: [1], splices: [], progressSecond: 101))
         case .closing: state.beginClosing()
         case .closed: _ = state.close(nil)
@@ -47,7 +46,6 @@ import Testing
             (.swallowing, [.receive, .receive, .receive]),
             (.streaming, [.receiveInStream, .receiveInStream, .receiveInStream]),
             (.paused, [.watchPaused, .close, .close]),
-            (.awaitingFill, [.watchPaused, .close, .close]),
             (.unread, [.receiveRest, .send, .send]), (.closing, [.receive, .receive, .close]),
             (.closed, [.ignore, .ignore, .ignore]),
         ] as [(Start, [ConnectionState.EventAction])])
@@ -105,17 +103,13 @@ import Testing
         #expect(isStream && reason == .error)
     }
 
-    @Test("a pause keeps its reasons apart until it ends")
-    func pauseReasons() {
-        let (during, step, after) = with(.commands) { state in
-            state.pause(for: .replies)
-            state.pause(for: .flush)
-            let during = PauseReason.allCases.filter { state.isPaused(for: $0) }
+    @Test func aPausedConnectionReadsNothingUntilItResumes() {
+        let (during, after) = with(.paused) { state in
             let step = state.nextStep(hasOutstanding: false)
             state.resume(at: 102)
-            return (during, step, state.nextStep(hasOutstanding: false))
+            return (step, state.nextStep(hasOutstanding: false))
         }
-        #expect(during == [.replies, .flush] && step == .stayPaused && after == .read)
+        #expect(during == .stayPaused && after == .read)
     }
 
     @Test("a discarded data block must end where its line said", arguments: 1...8)

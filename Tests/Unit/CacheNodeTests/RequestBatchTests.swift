@@ -28,24 +28,6 @@ import Testing
         #expect(!wasFull && isFull)
     }
 
-    @Test("a node that is not busy is asked once, one that is each time", arguments: [0, 63, 64])
-    func asksForBusyNodesOnce(member: Int) {
-        var batch = RequestBatch()
-        var questions = 0
-        let answers = [true, false, false]
-        for answer in answers {
-            _ = batch.isBusy(member) {
-                questions += 1
-                return answer
-            }
-        }
-        // Only the first 64 are remembered.
-        #expect(questions == (member < 64 ? 2 : 3))
-        batch.removeAll()
-        let isBusy = batch.isBusy(member) { true }
-        #expect(isBusy)
-    }
-
     @Test(
         "a line is sent on as it came only where this node would write it so",
         arguments: [

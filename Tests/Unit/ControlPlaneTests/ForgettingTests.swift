@@ -73,7 +73,8 @@ import Testing
         cluster.run(milliseconds: 4_000)
         cluster.step(.request(.afterOutage(.forget), ticket: 1), on: "b")
         cluster.run(milliseconds: 1_000)
-        #expect(cluster["a"].instance.topology?.ring.afterOutage == .forget && moments(cluster).isEmpty)
+        #expect(
+            cluster["a"].instance.topology?.ring.afterOutage == .forget && moments(cluster).isEmpty)
         try cluster.start("c", seeds, bootID: 2)
         // The table on its disk still says `keep`.
         for _ in 0..<3_000 where cluster["c"].lease.isReopening { cluster.run(milliseconds: 1) }

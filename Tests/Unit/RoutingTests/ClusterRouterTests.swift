@@ -18,7 +18,7 @@ import Testing
         let (command, key, connection) = (
             bench.command(text), bench.key(in: text), bench.connect(isPeer: isPeer)
         )
-        return bench.router.route(
+        return bench.router.chooseRoute(
             command, key.span.bytes, KeyHash(of: key.span.bytes), place, isAlone: true,
             of: connection)
     }

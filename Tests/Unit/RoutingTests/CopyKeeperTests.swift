@@ -29,7 +29,7 @@ import Testing
         let (command, place) = (
             bench.command("get \(key)\r\n"), bench.place(bench.owner(of: key) ?? 0)
         )
-        return bench.router.route(
+        return bench.router.chooseRoute(
             command, bytes.span.bytes, hash, .other(place), isAlone: isAlone, of: connection)
     }
 
@@ -46,15 +46,39 @@ import Testing
             })
     }
 
-    /// Reads a key from its copy, or returns the route that the read must take instead.
+    /// Reads a key from its copy, or returns the route that the read takes instead.
     private func read(_ key: String, of connection: ConnectionNumber? = nil) -> KeyRoute? {
         guard case .copy(let held) = route(key) else { return .refused(.withheld) }
-        let (host, hash, now) = (bench.host, bench.hash(key), bench.now)
-        return Array(key.utf8).withUnsafeBytes { key in
-            bench.router.readCopy(key, hash, held, of: connection) {
-                host.shard.hasCopy(key.bytes, hash, under: host.leases.cells, at: now)
-            }
+        var handle = bench.handle(connection ?? bench.connect())
+        let outcome = bench.withCommand("get \(key)\r\n") {
+            bench.router.dispatch($0, .copy(held), of: &handle, in: bench.host, reply: &bench.reply)
         }
+        bench.reply.removeAll()
+        return switch outcome {
+        case .answered: nil
+        case .forwarded: .member(Int(held.owner), isToHolder: false)
+        case .awaitsFill, .refused, .cut: .refused(.moved)
+        }
+    }
+
+    /// Routes a client's read of a key that this node should hold; nil if the client must wait.
+    private func admit(_ key: String) -> KeyRoute? {
+        var handle = bench.handle(bench.connect())
+        let (command, owner) = (bench.command("get \(key)\r\n"), bench.place(1))
+        return Array(key.utf8).withUnsafeBytes {
+            bench.router.route(
+                command, $0, bench.hash(key), .other(owner), isAlone: true, of: &handle)
+        }
+    }
+
+    @Test("a read needs room in the window only if its copy is missing")
+    func admitsCopyReads() throws {
+        let key = try hold().key
+        let client = bench.connect()
+        while bench.router.admitsRead(of: client) {}
+        #expect(admit(key) == route(key))
+        bench.host.shard.forgetCopy(bench.hash(key), at: bench.now)
+        #expect(admit(key) == nil)
     }
 
     /// Answers the pending requests as member 1 and returns the granted session.
@@ -114,34 +138,6 @@ import Testing
             return #expect(Bool(false), "\(bench.host.news)")
         }
         #expect(read(key) != nil && read(key, of: node) == .refused(.moved))
-    }
-
-    @Test("a copy is published where it is awaited, and leaves even a region that is closing")
-    func mirrors() throws {
-        let key = try hold().key
-        let (hash, regions) = (bench.hash(key), [BenchRegion(), BenchRegion(), BenchRegion()])
-        var mirror = RegionMirror<BenchRegion>()
-        mirror.expect(hash, in: regions[0])
-        mirror.expect(hash, in: regions[1])
-        regions[1].isClosed = true
-        mirror.follow(.copyStored(Array(key.utf8), hash), in: regions, of: bench.host)
-        #expect(regions.map(\.count) == [1, 0, 0])
-        regions[0].isClosed = true
-        mirror.follow(.copyEnded(hash), in: regions, of: bench.host)
-        #expect(regions.map(\.count) == [0, 0, 0])
-    }
-
-    @Test("the oldest awaited copy is dropped at the limit", arguments: [0, 1])
-    func limitsAwaitedCopies(excess: Int) throws {
-        let key = try hold().key
-        let (hash, region) = (bench.hash(key), BenchRegion())
-        var mirror = RegionMirror<BenchRegion>()
-        mirror.expect(hash, in: region)
-        for number in 1..<RegionMirror<BenchRegion>.awaitedLimit + excess {
-            mirror.expect(KeyHash(value: UInt64(number)), in: region)
-        }
-        mirror.follow(.copyStored(Array(key.utf8), hash), in: [region], of: bench.host)
-        #expect(region.count == 1 - excess)
     }
 
     @Test("no copy is served of a session that its owner has ended")

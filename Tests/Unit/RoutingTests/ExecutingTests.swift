@@ -72,8 +72,10 @@ import Testing
         var handle = bench.handle(client)
         bench.withRequest(opcode, remote, extras: extras) {
             #expect($0.parsed.becomesMetaGet(isText: true) == text.hasPrefix("mg "))
-            bench.router.forward(
-                binary: $0, to: owner, isToHolder: false, of: &handle, behind: &bench.reply)
+            let outcome = bench.router.dispatch(
+                $0, .member(owner, isToHolder: false), of: &handle, in: bench.host,
+                reply: &bench.reply)
+            #expect(outcome == .forwarded)
         }
         #expect(bench.requests(1).map(\.text) == [text.replacing("KEY", with: remote)])
     }

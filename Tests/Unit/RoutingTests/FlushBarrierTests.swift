@@ -29,14 +29,17 @@ import Testing
 
     /// Begins an iteration, and returns true if the client is resumed.
     private func isResumed(after milliseconds: Int64 = 1) -> Bool {
+        bench.settle()
+        let wasPaused = bench.paused.contains(client)
         bench.pass(milliseconds: milliseconds)
         bench.router.reviewFlushes(flushes.progress) { flushes.prefixes }
-        return bench.takeEffects() == [.resume(client)]
+        bench.settle()
+        return wasPaused && !bench.paused.contains(client)
     }
 
     @Test func aReadMissesAndAWriteWaitsUntilTheFlushIsDone() {
         #expect(bench.place("mg \(key) v\r\n", of: client) == .withheld)
-        #expect(bench.place(write, of: client) == .flushing && !isResumed())
+        #expect(bench.place(write, of: client) == .paused && !isResumed())
         flushes.end(1)
         #expect(isResumed() && bench.place(write, of: client) == served)
         #expect(bench.place("mg \(key) v\r\n", of: client) == served)
@@ -54,22 +57,22 @@ import Testing
     }
 
     @Test func otherKeysAndOtherNodesDoNotWait() {
-        #expect(bench.place("delete other\r\n", of: client) != .flushing)
+        #expect(bench.place("delete other\r\n", of: client) != .paused)
         let node = bench.connect(isPeer: true)
         #expect(bench.place(write, of: node) == served)
         #expect(bench.place("mg \(key) v\r\n", of: node) == served)
     }
 
     @Test func aWriteWaitsOnlyForEarlierFlushes() {
-        #expect(bench.place(write, of: client) == .flushing)
+        #expect(bench.place(write, of: client) == .paused)
         flush("")
         flushes.end(1)
         #expect(isResumed() && bench.place(write, of: client) == served)
-        #expect(bench.place(write, of: client) == .flushing)
+        #expect(bench.place(write, of: client) == .paused)
     }
 
     @Test func aFlushDelaysCommandsForOneSecondAtMost() {
-        #expect(bench.place(write, of: client) == .flushing && !isResumed(after: 999))
+        #expect(bench.place(write, of: client) == .paused && !isResumed(after: 999))
         #expect(isResumed() && bench.place(write, of: client) == served)
         #expect(bench.place("mg \(key) v\r\n", of: client) == served)
     }

@@ -223,20 +223,19 @@ import Testing
         }
     }
 
-    /// The client's commands alternate between two nodes while both have a backlog.
-    @Test func aClientThatWaitsForTwoNodesIsNotedOnceForEach() {
+    @Test func aClientThatWaitsForALinkIsNotedOnce() {
         let client = bench.connect()
-        func waiting() -> [Int?] {
-            (0..<2).map { bench.router.forwarder.links[$0]?.pointee.blocked.count }
-        }
-        for number in 0..<100 { bench.router.forwarder.block(client, on: 1 + number % 2) }
-        #expect(waiting() == [1, 1])
-        #expect(throws: Never.self) { try bench.router.checkInvariants() }
-        bench.router.forwarder.resumeBlocked(on: 1)
-        #expect(bench.takeEffects() == [.resume(client)] && waiting() == [1, 0])
+        for _ in 0..<100 { bench.router.forwarder.block(client, on: 1) }
+        bench.settle()
+        bench.router.forwarder.resumeBlocked(on: bench.link(2))
+        let count = bench.router.forwarder.waits.paused.count
+        #expect(count == 1 && bench.takeEffects() == [])
+        bench.router.forwarder.resumeBlocked(on: bench.link(1))
+        #expect(bench.takeEffects() == [.resume(client)])
         bench.router.forwarder.block(client, on: 2)
         _ = bench.router.disconnect(client)
-        #expect(waiting() == [0, 0], "it is gone")
+        let isGone = bench.router.forwarder.waits.paused.isEmpty
+        #expect(isGone)
     }
 
     /// One more outstanding reply would exceed the client's memory limit.

@@ -41,19 +41,4 @@ import Testing
         #expect(effects { replies.flush(effects: &$0) } == [.reply(two)])
         #expect(effects { replies.flush(effects: &$0) } == [])
     }
-
-    @Test func eachNodeWaitsForATableForItsOwnTime() throws {
-        let nodes = [replies.connect(1, isPeer: true), replies.connect(2, isPeer: true)]
-        for (time, node) in nodes.enumerated() {
-            let queue = replies.connections.find(node)
-            let waits = replies.pauseForTable(
-                try #require(queue), at: Instant(nanoseconds: Int64(time)))
-            #expect(waits)
-        }
-        let resumed = (Int64(-1)...1).map { offset in
-            let now = Instant(nanoseconds: ReplyOrder.tableTimeout + offset)
-            return effects { replies.resumeForTable(at: now, effects: &$0) }
-        }
-        #expect(resumed == [[], [.resume(nodes[0])], [.resume(nodes[1])]])
-    }
 }

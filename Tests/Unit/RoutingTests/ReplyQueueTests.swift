@@ -17,8 +17,19 @@ final class TestedQueue {
     func append(_ text: String) { Array(text.utf8).withUnsafeBytes { queue.append($0) } }
     func expect(_ keyCount: Int = 1) -> Int { queue.expect(keyCount) }
     func isLast(_ number: Int) -> Bool { queue.isLast(number) }
-    func isFull(afterRead isRead: Bool) -> Bool { queue.isFull(afterRead: isRead) }
-    func mayResume() -> Bool { queue.mayResume() }
+
+    func isFull(afterRead isRead: Bool) -> Bool {
+        var effects: [RouterEffect] = []
+        queue.pauseIfFull(afterRead: isRead, &effects)
+        return !queue.pauses.isEmpty
+    }
+
+    func mayResume() -> Bool {
+        var effects: [RouterEffect] = []
+        _ = queue.endPauses(&effects)
+        return queue.pauses.isEmpty
+    }
+
     func fit(_ bytes: Int, _ count: Int) { queue.fit(bytes, count) }
     func cut(behind number: Int) { queue.cut(behind: number) }
 
@@ -110,13 +121,13 @@ final class TestedQueue {
     @Test func itIsFullByCountAndByBytes() {
         var numbers: [Int] = []
         while !queue.isFull { numbers.append(queue.expect()) }
-        #expect(numbers.count == ReplyQueue.slotLimit)
+        #expect(numbers.count == ReplyQueue.slotLimit && queue.isFull(afterRead: false))
         for number in numbers.prefix(ReplyQueue.slotLimit / 2) { queue.complete(number, "") }
         #expect(!queue.isFull && queue.mayResume())
         let other = TestedQueue()
         let first = other.expect()
         other.append(String(repeating: "x", count: ReplyQueue.byteLimit))
-        #expect(other.isFull && !other.mayResume())
+        #expect(other.isFull(afterRead: false) && !other.mayResume())
         other.complete(first, "")
         #expect(other.isFull, "what is ready counts until it is sent")
         #expect(other.ready().utf8.count == ReplyQueue.byteLimit)

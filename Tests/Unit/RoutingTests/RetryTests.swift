@@ -153,7 +153,7 @@ import Testing
             forwarder.forward(command, $0, to: 0, of: client)
         }
         let (retries, progress) = (
-            forwarder.retries.waiting, forwarder.replies.progress(of: client)
+            forwarder.waits.parked[.owner], forwarder.replies.progress(of: client)
         )
         #expect(retries.isEmpty && progress.hasReplies, "it has failed at once")
     }

@@ -44,7 +44,6 @@ final class ShardBench: RouterHost, NearHost {
     /// The shared memory, which makes the node a near node.
     var regions: [BenchRegion] = []
     var fetches = NearFetches(window: 1_024, secret: 7)
-    private var mirror = RegionMirror<BenchRegion>()
     private let memory: [UnsafeMutableRawPointer]
     private let parser = RequestParser(limits: ProtocolLimits(valueBytes: 1 << 10)).forNodes
 
@@ -100,7 +99,7 @@ final class ShardBench: RouterHost, NearHost {
     func use(_ body: (inout HandOffProgress) -> Void) { body(&progress) }
 
     func notify(_ news: RouterEvent) {
-        mirror.follow(news, in: regions, of: self)
+        if case .copyEnded(let hash) = news { RegionMirror.endCopies(of: hash, in: regions) }
         self.news.append(news)
     }
 

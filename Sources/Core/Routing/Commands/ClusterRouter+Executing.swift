@@ -2,7 +2,7 @@
 // same functions, for every protocol:
 //
 //     place ─▶ here ─▶ lock the shard ─▶ execute ─▶ unlock ─▶ finish, unless it is done
-//           └▶ elsewhere ─▶ route (ClusterRouter+Commands.swift)
+//           └▶ elsewhere ─▶ route ─▶ dispatch
 //
 // The functions on the path of a hit are inlinable, so that each caller gets code for its own form
 // of command. Everything that may wait is behind a call. `execute` is `@_transparent`, because
@@ -31,8 +31,8 @@ extension ClusterRouter {
 
     /// Returns where a single-key command is served.
     ///
-    /// If the result is ``KeyPlace/flushing``, the caller must pause the connection and leave the
-    /// command in its input until the router resumes it.
+    /// If the result is ``KeyPlace/paused``, the caller must leave the command in the
+    /// connection's input until the router resumes it.
     @inlinable @inline(__always)
     public mutating func place(
         _ command: UnsafePointer<Command>, _ key: UnsafeRawBufferPointer, _ hash: KeyHash,
@@ -43,9 +43,9 @@ extension ClusterRouter {
         if barrier.isInFlight && !isRead
             && mustWaitForFlush(isCovered: barrier.covers(key), &connection)
         {
-            return .flushing
+            return .paused
         }
-        if gate == nil && !isRead && mustWaitForFirstTable(&connection) { return .flushing }
+        if gate == nil && !isRead && mustWaitForFirstTable(&connection) { return .paused }
         return place(key, hash, isRead: isRead, isPeer: connection.isPeer)
     }
 
@@ -71,7 +71,7 @@ extension ClusterRouter {
 
     /// Returns true if a retrieval line changes keys that a flush in flight covers.
     ///
-    /// The caller must then pause the connection, as for ``KeyPlace/flushing``.
+    /// The caller must then leave it unread, as for ``KeyPlace/paused``.
     @inlinable @inline(__always)
     public mutating func mustWaitForFlush(
         _ retrieval: UnsafePointer<Command>, in input: UnsafeRawBufferPointer,
@@ -88,7 +88,8 @@ extension ClusterRouter {
         guard !connection.isPeer, barrier.holds(connection.queue, isCovered: isCovered) else {
             return false
         }
-        barrier.add(queue(of: &connection), at: now.instant)
+        let number = queue(of: &connection)
+        forwarder.pause(number, for: .flush, on: barrier.latest.number)
         return true
     }
 
@@ -248,15 +249,5 @@ extension ClusterRouter {
             shard.isFallingBehind(command.key.bytes, command.hash)
         else { return }
         slowDown(queue(of: &connection))
-    }
-
-    /// Pauses a client briefly.
-    ///
-    /// For a forwarded command this delays the reply instead of pausing the link, which other
-    /// clients share. The simulator calls this at random, because its clients never outrun a
-    /// hand-off.
-    package mutating func slowDown(_ connection: ConnectionNumber) {
-        guard replies.isPeer(connection) else { return slowed.pause(connection, &forwarder) }
-        served?.isSlowed = true
     }
 }

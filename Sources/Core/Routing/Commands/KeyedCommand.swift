@@ -31,6 +31,13 @@ public struct ReceivedCommand {
             count: command.pointee.valueCount)
     }
 
+    /// The whole text command, including its data block.
+    var text: UnsafeRawBufferPointer {
+        let block = command.pointee.verb.hasDataBlock ? command.pointee.valueCount + 2 : 0
+        return UnsafeRawBufferPointer(
+            rebasing: input[start..<start + command.pointee.lineCount + block])
+    }
+
     /// Returns a copy of the command's first `count` bytes.
     func bytes(_ count: Int) -> [UInt8] { Array(input[start..<start + count]) }
 }
@@ -111,7 +118,7 @@ public struct KeyedCommand {
 
     /// Answers a read from a copy with a valid lease, or returns false and appends nothing.
     @inlinable @inline(__always)
-    public func readCopy(
+    func readCopy(
         in shard: inout ShardInstance, under leases: LeaseCells, at now: ClockReading,
         reply: inout ReplyBuffer
     ) -> Bool {
@@ -122,6 +129,15 @@ public struct KeyedCommand {
         guard shard.hasCopy(key.bytes, hash, under: leases, at: now.instant) else { return false }
         _ = run(in: &shard, at: Moment(now, notBefore: .lowest), reply: &reply)
         return true
+    }
+
+    /// True if the command is a read that a copy can answer.
+    public var isAnsweredByCopy: Bool {
+        switch form {
+        case .retrieval(let verb, _, _): verb == .get || verb == .gets
+        case .text(let line), .plainMetaGet(let line), .binary(let line, _):
+            line.command.pointee.isAnsweredByCopy
+        }
     }
 
     /// True if the command is a meta get that asked to wait for another client's fill.
@@ -159,13 +175,9 @@ public struct KeyedCommand {
         switch form {
         case .retrieval(let verb, let exptime, _):
             var line = RetrievalText()
-            line.add(key, hash, verb, exptime: exptime)
-            line.end()
-            return Array(line.bytes)
-        case .text(let line), .plainMetaGet(let line):
-            let command = line.command.pointee
-            return line.bytes(
-                command.lineCount + (command.verb.hasDataBlock ? command.valueCount + 2 : 0))
+            defer { withExtendedLifetime(line) {} }
+            return Array(line.line(of: key, hash, verb, exptime: exptime))
+        case .text(let line), .plainMetaGet(let line): return Array(line.text)
         case .binary(let request, _):
             return translated(request).withBytes { $0.withUnsafeBytes { Array($0) } }
         }

@@ -9,8 +9,10 @@
 internal import Coherence
 internal import DataPlane
 internal import MemcacheProtocol
+internal import NearRegion
 internal import Placement
 internal import Primitives
+internal import Storage
 
 /// A key that another node owns and that this node may keep a copy of.
 public struct HeldKey: Equatable, Sendable {
@@ -61,13 +63,10 @@ struct CopyKeeper: ~Copyable {
     ///
     /// The result is also nil if the node that announced the key as hot no longer owns it, or if
     /// the copy belongs in shared memory only.
-    func heldKey(
-        _ key: RawSpan, _ hash: KeyHash, _ gate: UnsafePointer<ServeGate>,
-        _ links: borrowing LinkTable
-    ) -> HeldKey? {
+    func heldKey(_ key: RawSpan, _ hash: KeyHash, _ gate: UnsafePointer<ServeGate>) -> HeldKey? {
         guard !roles.isEmpty, let role = roles.role(of: key, hash, gate), role.isHolder,
             Int(ServeGate.route(gate, key, hash).owner) == role.owner,
-            near?.directory(at: role.owner, links) == nil || near?.large.contains(hash) == true
+            near?.large.contains(hash) != false
         else { return nil }
         return HeldKey(owner: Int32(role.owner), lease: role.lease)
     }
@@ -81,6 +80,15 @@ struct CopyKeeper: ~Copyable {
         if let connection, forwarder.replies.mustFollow(hash, of: connection) { return nil }
         let isHot = roles.holds(hot: hash)
         return near?.answer(read, isHot: isHot, forwarder, into: &output)
+    }
+
+    /// Moves a near node's hot key from its shard back to shared memory if its value has shrunk.
+    mutating func reviewSize(of read: KeyedCommand, at now: Instant) {
+        let count = host.use(read.hash) { shard in
+            shard.store.find(read.key.bytes, hash: read.hash, at: now, notBefore: .lowest)
+                .map { shard.store.valueCount(of: $0) }
+        }
+        if let count, count <= RegionShape.valueLimit { near?.large.removeAll { $0 == read.hash } }
     }
 
     /// Stores the copies that a reply's note grants, and returns the reply without the note.
@@ -117,33 +125,31 @@ struct CopyKeeper: ~Copyable {
 
     // MARK: Copies
 
-    /// Requests a copy from the key's owner, and returns false if no copy can be fetched.
+    /// Requests a copy from the key's owner, if it can.
     ///
     /// No new request is sent if the copy was requested recently.
     func fetch(
         _ key: UnsafeRawBufferPointer, _ hash: KeyHash, _ held: HeldKey,
         _ forwarder: inout Forwarder
-    ) -> Bool {
+    ) {
         let (now, isOfArc) = (forwarder.now, roles.isOfArc(hash))
         guard let owner = forwarder.table?.topology.members[Int(held.owner)].id,
             forwarder.openLink(to: owner) != nil,
             let session = host.leaseCells?.openSession(held.lease, at: now),
             // A prefix rule can forbid copies of a key even if its arc has replicas.
             !isOfArc || !host.forbidsCopies(of: key)
-        else { return false }
+        else { return }
         let question = host.use(hash) {
             $0.beginFetch(
                 key.bytes, hash, lease: held.lease, session: session, isOfArc: isOfArc, at: now)
         }
         if let question { forwarder.sendMessage(.fetch(question), to: owner) }
-        return true
     }
 
     /// Stores a copy that the key's owner sent in reply to a fetch.
     func store(_ copy: CoherenceMessage.Copy, at now: ClockReading) {
         let hash = KeyHash(of: copy.key.span.bytes)
         host.use(hash) { $0.storeCopy(copy, hash, at: now) }
-        host.notify(.copyStored(copy.key, hash))
     }
 
     /// Invalidates a copy at its owner's request, and returns the acknowledgement.

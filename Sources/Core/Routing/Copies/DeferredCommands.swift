@@ -29,8 +29,6 @@ struct DeferredCommand: Equatable, Sendable {
 /// One event loop's commands that wait for copies to be invalidated, and its messages to the nodes
 /// that hold those copies.
 struct DeferredCommands: ~Copyable {
-    /// The maximum number of deferred commands per event loop; further commands are rejected.
-    static let limit = 1 << 14
     /// The interval at which unacknowledged invalidations are checked for timeouts.
     static let stepMilliseconds: Int64 = 5
 
@@ -119,7 +117,7 @@ struct DeferredCommands: ~Copyable {
         _ text: [UInt8], key: RawSpan, _ hash: KeyHash, until deadline: Instant,
         in shard: inout ShardInstance
     ) -> Execution {
-        guard replies.count < Self.limit else { return .refused }
+        guard replies.count < WaitReason.copies.limit.count else { return .refused }
         // Read the clock again, so that a slow event loop iteration does not shorten the time that
         // holders have to acknowledge.
         let (ticket, now) = (DeferredResult.ticket(nextNumber, of: host.loop), host.now)

@@ -31,7 +31,7 @@ struct NearKeeper {
     /// The slot of each member's read lease, by its index in the table; nil if it owns no keys.
     private(set) var cells: [Int32?] = []
     /// The hot keys whose values do not fit in a region, so that the shards keep their copies.
-    private(set) var large: [KeyHash] = []
+    var large: [KeyHash] = []
     /// The reads that this loop has answered and not yet reported.
     private var hits: UInt64 = 0
     /// The number of reads that programs had reported at the last ``tend(_:)``.

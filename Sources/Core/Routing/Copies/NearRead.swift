@@ -15,7 +15,7 @@ public protocol NearHost: AnyObject {
 }
 
 /// A client's read that a near node is about to forward, unless it has a copy.
-public struct NearRead {
+struct NearRead {
     /// The read, which a copy must be able to answer (`Command.isAnsweredByCopy`).
     let command: KeyedCommand
     /// The region of the client's account.
@@ -23,14 +23,9 @@ public struct NearRead {
     /// The index of the member that the read goes to.
     let member: Int
     /// True if that member is not the key's owner, so it cannot grant a copy.
-    public var isToHolder = false
+    let isToHolder: Bool
     /// True if a miss must reach the owner, because it may make the client wait for a fill.
-    public var waitsAfterMiss = false
-
-    /// Describes a read that is routed to the member with this index.
-    public init(_ command: KeyedCommand, in region: any MirroredRegion, to member: Int) {
-        (self.command, self.region, self.member) = (command, region, member)
-    }
+    let waitsAfterMiss: Bool
 
     /// The flags of a meta get, or nil for other reads.
     private var meta: MetaArguments? {

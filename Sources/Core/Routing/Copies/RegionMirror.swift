@@ -5,9 +5,8 @@
 //
 // 1. A lease change reaches all regions, followed by a fence, before the router continues.
 // 2. An invalidated copy leaves all regions, followed by a fence, before the acknowledgement.
-// 3. A copy is published under its shard's lock and with the session in which it was fetched.
+
 public import Coherence
-public import DataPlane
 public import NearRegion
 public import Primitives
 
@@ -45,71 +44,15 @@ extension MirroredRegion {
     }
 }
 
-/// One event loop's rules for writing copies and read leases to shared memory.
-public struct RegionMirror<Region: MirroredRegion> {
-    /// The maximum number of copies that wait to be published.
+/// The rules for ending copies and writing read leases in shared memory.
+public enum RegionMirror<Region: MirroredRegion> {
+    /// Removes a key's copies for ``RouterEvent/copyEnded(_:)``, before the host returns.
     ///
-    /// Dropping an entry is harmless, because the next read of its key publishes the copy.
-    public static var awaitedLimit: Int { 256 }
-
-    /// The copies being fetched, and the regions to publish them in.
-    private var awaited: [(hash: KeyHash, region: Region)] = []
-
-    /// Creates a mirror that awaits no copy.
-    public init() {}
-
-    // MARK: Copies
-
-    /// Arranges for a copy to be published in a region as soon as it arrives.
-    public mutating func expect(_ hash: KeyHash, in region: Region) {
-        guard !awaited.contains(where: { $0.hash == hash && $0.region === region }) else { return }
-        if awaited.count >= Self.awaitedLimit { awaited.removeFirst() }
-        awaited.append((hash, region))
+    /// `regions` includes those that are just closing, because their leases may not have ended.
+    public static func endCopies(of hash: KeyHash, in regions: [Region]) {
+        for region in regions { region.withPart(of: hash) { $0.forget(hash) } }
+        RegionHeader.settle()
     }
-
-    /// Applies a router's event to the regions; call this before ``RouterHost/notify(_:)`` returns.
-    ///
-    /// - Parameters:
-    ///   - event: The event; only those about copies have an effect.
-    ///   - regions: All open regions of the node.
-    ///   - host: The event loop's access to its node.
-    public mutating func follow(
-        _ event: RouterEvent, in regions: @autoclosure () -> [Region], of host: some RouterHost
-    ) {
-        if case .copyEnded(let hash) = event {
-            // Include a region that is just closing, because its leases may not have ended yet.
-            for region in regions() { region.withPart(of: hash) { $0.forget(hash) } }
-            RegionHeader.settle()
-        } else if case .copyStored(let key, let hash) = event {
-            for entry in awaited where entry.hash == hash {
-                Self.publish(key.span.bytes, hash, in: entry.region, of: host, at: host.now)
-            }
-            awaited.removeAll { $0.hash == hash }
-        }
-    }
-
-    /// Publishes the node's copy of a key in a region, if the node itself may serve that copy.
-    @inlinable
-    public static func publish(
-        _ key: RawSpan, _ hash: KeyHash, in region: Region, of host: some RouterHost,
-        at now: Instant
-    ) {
-        guard let leases = host.leaseCells else { return }
-        host.use(host.shard(of: hash)) { shard in
-            guard let (session, owner) = shard.remoteCopies.find(key, hash),
-                leases.covers(owner, session, at: now)
-            else { return }
-            region.withPart(of: hash) { part in
-                // Checked under the part's lock, so that nothing is written to a closed region.
-                guard !region.isClosed else { return }
-                shard.publishCopy(
-                    key, hash, session: session, cell: Int(owner), in: &part, at: now,
-                    clockDistance: region.clockDistance)
-            }
-        }
-    }
-
-    // MARK: Leases
 
     /// Calls `body` with the lease table, then writes any change of `owner`'s lease to all regions.
     public static func changeLease<Result>(

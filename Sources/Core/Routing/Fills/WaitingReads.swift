@@ -13,8 +13,6 @@ internal import Primitives
 /// The reads on one event loop that wait for another client to fill a key, at most one per
 /// connection.
 struct WaitingReads: Sendable {
-    /// The maximum number of waiting reads; further reads are answered immediately.
-    private static let limit = 1 << 14
     /// The longest time that a read waits to be told that a fill lease has ended.
     ///
     /// The read is then retried anyway, because the key may have a new owner.
@@ -41,8 +39,7 @@ struct WaitingReads: Sendable {
         if read.failure.isOfChange { queue.pointee.keys.markOrdered(read.hash) }
         var read = read
         read.slot = forwarder.reserveReply(read.hash, queue)
-        queue.pointee.pauseUntilAnswered()
-        forwarder.effects.append(.pause(connection, .fill))
+        forwarder.pause(queue, for: .fill)
         reads[connection] = read
     }
 
@@ -79,7 +76,7 @@ struct WaitingReads: Sendable {
     ) {
         guard var read = reads[connection] else { return }
         let now = forwarder.now
-        guard read.mayWait, now < read.deadline, waitingCount < Self.limit else {
+        guard read.mayWait, now < read.deadline, waitingCount < WaitReason.fill.limit.count else {
             return answer(connection, with: reply, &forwarder)
         }
         read.losingReply = reply

@@ -6,34 +6,20 @@
 public import MemcacheProtocol
 internal import Primitives
 
-/// One event loop's view of its node's flushes in flight, and the clients that wait for them.
+/// One event loop's view of its node's flushes in flight.
 public struct FlushBarrier: Sendable {
-    /// A client whose next command waits for the flushes up to `number`, until `end` at most.
-    private struct Waiter {
-        let connection: ConnectionNumber
-        let number: UInt64
-        let end: Instant
-    }
-
-    /// The longest time that a flush delays commands.
-    ///
-    /// If the cluster cannot complete a flush in this time, the node resumes normal service.
-    static let timeout = Duration.seconds(1)
-
     /// True while a flush is in flight and has not timed out.
     public private(set) var isInFlight = false
     /// The prefixes of the flushes in flight; `flush_all` has an empty prefix.
     private var prefixes: [[UInt8]] = []
     /// The sequence number of the latest flush, and the time when this loop first saw it.
-    private var latest = (number: UInt64(0), since: Instant(nanoseconds: 0))
+    private(set) var latest = (number: UInt64(0), since: Instant(nanoseconds: 0))
     /// True if another loop has received a flush since this loop last read its clock.
     private var hasMissedFlush = false
-    /// At most one entry per connection, because a waiting connection is paused.
-    private var waiters: [Waiter] = []
     /// The clients resumed in this iteration, whose next command has waited already.
     ///
     /// Without them, a steady stream of later flushes could delay a write forever.
-    private var released: [ConnectionNumber] = []
+    var released: [ConnectionNumber] = []
 
     /// Records a flush that this loop has just received; `number` is from ``PendingFlushes``.
     mutating func begin(_ prefix: [UInt8], number: UInt64, at now: Instant) {
@@ -65,42 +51,24 @@ public struct FlushBarrier: Sendable {
     mutating func holds(_ connection: ConnectionNumber?, isCovered: Bool) -> Bool {
         let hasWaited = released.contains { $0 == connection }
         if hasWaited { released.removeAll { $0 == connection } }
-        if isCovered && !hasWaited { return true }
-        waiters.removeAll { $0.connection == connection }
-        return false
-    }
-
-    /// Makes a client wait for the flushes received so far.
-    mutating func add(_ connection: ConnectionNumber, at now: Instant) {
-        // The client is already waiting if a reply resumed it before the flush completed.
-        guard !waiters.contains(where: { $0.connection == connection }) else { return }
-        let end = now.advanced(by: Self.timeout)
-        waiters.append(Waiter(connection: connection, number: latest.number, end: end))
+        return isCovered && !hasWaited
     }
 
     /// Returns true if no flush is in flight and ``review(_:_:at:)`` has seen the last one end.
     func isIdle(_ progress: PendingFlushes.Progress) -> Bool {
         progress == (latest.number, latest.number) && !isInFlight && prefixes.isEmpty
-            && waiters.isEmpty && released.isEmpty
     }
 
-    /// Updates the flushes in flight, and returns the clients whose wait is over.
+    /// Updates the flushes in flight.
     mutating func review(
         _ progress: PendingFlushes.Progress, _ current: () -> [[UInt8]], at now: Instant
-    ) -> [ConnectionNumber] {
+    ) {
         let (asked, done) = progress
         if asked != latest.number || hasMissedFlush { latest = (asked, now) }
         hasMissedFlush = false
         if asked > done || !prefixes.isEmpty { prefixes = current() }
-        isInFlight = asked > done && now < latest.since.advanced(by: Self.timeout)
-        guard !waiters.isEmpty || !released.isEmpty else { return [] }
-        let isOver = { [isInFlight] (waiter: Waiter) in
-            !isInFlight || done >= waiter.number || now >= waiter.end
-        }
-        let over = waiters.filter(isOver).map(\.connection)
-        waiters.removeAll(where: isOver)
-        released = isInFlight ? over : []
-        return over
+        isInFlight =
+            asked > done && now < latest.since.advanced(by: WaitReason.flush.timeout ?? .zero)
     }
 }
 
@@ -119,9 +87,9 @@ extension ClusterRouter {
         _ progress: PendingFlushes.Progress, prefixes: () -> [[UInt8]]
     ) {
         guard !barrier.isIdle(progress) else { return }
-        for connection in barrier.review(progress, prefixes, at: now.instant)
-        where replies.mayResume(connection) {
-            forwarder.effects.append(.resume(connection))
-        }
+        barrier.review(progress, prefixes, at: now.instant)
+        let (isInFlight, done) = (barrier.isInFlight, progress.done)
+        let over = forwarder.unpause(.flush) { !isInFlight || done >= $0 }
+        barrier.released = isInFlight ? barrier.released + over : []
     }
 }

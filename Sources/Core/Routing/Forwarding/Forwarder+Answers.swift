@@ -144,7 +144,10 @@ extension Forwarder {
         // see that command's write. This can happen if the read went to a holder and the later
         // command went to the owner.
         let isFollowed =
-            links[link]?.pointee.hasBeside(request) == true
+            links[link]?.pointee.state.open?.pointee.hasBeside(request) == true
+            || waits.parked[.restart].contains {
+                $0.link == link && $0.request.mayConflict(request)
+            }
             || queue.pointee.keys.isFollowed(request.hash)
         guard request.failure.isOfChange || !isFollowed else { return false }
         // The retry uses the command text that the peer sent back, so verify that the text still

@@ -18,26 +18,15 @@ extension Forwarder {
         if opened.pointee.state.open != nil { closed(link) }
         opened.pointee.openings += 1
         // The peer may be a new process with a different clock, so reset the clock offset.
-        let waiting = opened.pointee.state.open(ClockOffset(clock, at: heardAt))
-        for (request, text) in waiting {
-            guard opened.pointee.takesRequests,
-                request.deadline > now, let open = opened.pointee.state.open
-            else {
-                text.withUnsafeBytes { _ = holdOrFail(request, $0, failedOn: link) }
-                continue
-            }
-            text.withUnsafeBytes { send(request, $0, over: opened, open) }
-        }
+        opened.pointee.state.open(ClockOffset(clock, at: heardAt))
+        wake(.opening, on: link)
     }
 
     /// Fails all requests on a link that broke or could not be opened.
     public mutating func closed(_ link: Int) {
         guard let closed = links[link] else { return }
-        let (sent, unsent) = closed.pointee.state.close()
-        for request in sent { lose(request, on: closed) }
-        for (request, text) in unsent {
-            text.withUnsafeBytes { _ = holdOrFail(request, $0, failedOn: link) }
-        }
+        for request in closed.pointee.state.close() { lose(request, on: closed) }
+        wake(.opening, on: link)
         resumeBlocked(on: link)
     }
 
@@ -89,7 +78,7 @@ extension Forwarder {
     ///   - isReceiving: True if part of a reply has arrived and more is still arriving.
     public mutating func tick(_ link: Int, isReceiving: Bool) {
         guard let looked = links[link] else { return }
-        if looked.pointee.hold != nil { LinkHold.tick(link, &self) }
+        if looked.pointee.hold != nil { reviewHold(of: link) }
         if let open = looked.pointee.state.open {
             if open.pointee.inFlight > 0 { loseExpired(on: link, looked, open, isReceiving) }
             if outages.isEnabled || open.pointee.watch.isSilent {
@@ -103,10 +92,6 @@ extension Forwarder {
             } else {
                 open.pointee.askForTimeIfDue(
                     at: now, epoch: epoch, output: &looked.pointee.output.bytes)
-            }
-        } else {
-            for (late, text) in looked.pointee.takeOverdue(&outages, at: now) {
-                text.withUnsafeBytes { _ = holdOrFail(late, $0, failedOn: link) }
             }
         }
         if looked.pointee.isRetiring { forgetIfRetired(link) }
@@ -129,31 +114,19 @@ extension Forwarder {
 
     // MARK: Back-pressure
 
-    /// Registers a paused connection to be resumed once the link to a member is less busy.
-    public mutating func block(_ connection: ConnectionNumber, on member: Int) {
-        guard let queue = replies.connections.find(connection),
-            let number = links.number(at: member), let link = links[number],
-            !queue.pointee.blockedBy.contains(number)
-        else { return }
-        queue.pointee.blockedBy.append(number)
-        link.pointee.blocked.append(connection)
+    /// Pauses a connection until the link to a member is less busy.
+    mutating func block(_ connection: ConnectionNumber, on member: Int) {
+        guard let number = links.number(at: member) else { return }
+        links[number]?.pointee.hasBlocked = true
+        pause(connection, for: .link, on: UInt64(number))
     }
 
     /// Resumes the connections blocked on a link once its backlog has shrunk or it has become
     /// unusable.
     public mutating func resumeBlocked(on number: Int) {
-        if links[number]?.pointee.blocked.isEmpty == false { resumeIfCalm(number) }
-    }
-
-    @inline(never)
-    private mutating func resumeIfCalm(_ number: Int) {
-        guard let link = links[number], link.pointee.isCalm else { return }
-        for connection in link.pointee.blocked {
-            guard let queue = replies.connections.find(connection) else { continue }
-            queue.pointee.blockedBy.removeAll { $0 == number }
-            if queue.pointee.mayResume() { effects.append(.resume(connection)) }
-        }
-        link.pointee.blocked = []
+        guard let link = links[number], link.pointee.hasBlocked, link.pointee.isCalm else { return }
+        link.pointee.hasBlocked = false
+        unpause(.link) { $0 == UInt64(number) }
     }
 
     // MARK: Peers with a newer routing table
@@ -171,12 +144,9 @@ extension Forwarder {
         _ epoch: UInt64, _ connection: ConnectionNumber
     ) -> Bool {
         guard let queue = replies.connections.find(connection) else { return false }
-        guard epoch > self.epoch else {
-            queue.pointee.noteCommonTable()
-            return false
-        }
-        guard replies.pauseForTable(queue, at: now) else { return false }
-        effects.append(.pause(connection, .table))
+        if epoch <= self.epoch { queue.pointee.hasMissedTable = false }
+        guard epoch > self.epoch, !queue.pointee.hasMissedTable else { return false }
+        pause(connection, for: .table, on: epoch)
         return true
     }
 }

@@ -75,7 +75,7 @@ extension Forwarder {
         queue.pointee.keys.insert(hash)
         _ = queue.pointee.expect()
         sentCounts.first += 1
-        if queue.pointee.isFull(afterRead: true) { effects.append(.pause(connection, .replies)) }
+        queue.pointee.pauseIfFull(afterRead: true, &effects)
         return true
     }
 
@@ -99,15 +99,13 @@ extension Forwarder {
     ) {
         // Pause the connection until the holder replies. Later commands go to the owner, so they
         // could otherwise return an older value than this read, or write before this read runs.
-        if request.isToHolder { queue.pointee.pauseUntilAnswered() }
-        if queue.pointee.isFull(afterRead: request.verb.mayReturnValue) {
-            effects.append(.pause(queue.pointee.number, .replies))
-        }
+        if request.isToHolder { pause(queue, for: .order) }
+        queue.pointee.pauseIfFull(afterRead: request.verb.mayReturnValue, &effects)
     }
 
     // MARK: Frames
 
-    /// Sends a request, or queues it until its link opens.
+    /// Sends a request, or parks it until its link opens.
     ///
     /// If neither is possible and the request cannot wait for an owner, this fails the request and
     /// returns false.
@@ -121,9 +119,27 @@ extension Forwarder {
                 send(request, text, over: link, open)
                 return true
             }
-            if link.pointee.keep(request, text) { return true }
+            if park(request, text, on: number) { return true }
         }
         return holdOrFail(request, text, failedOn: number)
+    }
+
+    /// Parks a request if its link is held or opening for the first time, or else returns false.
+    @inline(never)
+    private mutating func park(
+        _ request: PendingRequest, _ text: UnsafeRawBufferPointer, on number: Int
+    ) -> Bool {
+        guard let link = links[number], case let isHeld = link.pointee.hold != nil,
+            isHeld || link.pointee.state.isOpening && !link.pointee.isSuspect
+        else { return false }
+        var command = ParkedCommand(request, Array(text), for: isHeld ? .restart : .opening)
+        command.link = number
+        if !isHeld {
+            // With soft answers, a request waits only as long as for an owner.
+            let cut = PendingRequest.timeoutNanoseconds - Outage.waitNanoseconds
+            command.end = request.deadline.advanced(by: .nanoseconds(outages.isEnabled ? -cut : 0))
+        }
+        return park(command)
     }
 
     /// Appends a request's frame to a link's output.
@@ -154,7 +170,9 @@ extension Forwarder {
             deadline: link.pointee.clockDistance.reading(at: latest))
         link.pointee.encode(header, into: &output)
         output.append(unsafe: text)
-        guard request.isUnordered && request.failure == .end && !request.waitsForFill else { return }
+        guard request.isUnordered && request.failure == .end && !request.waitsForFill else {
+            return
+        }
         link.pointee.beginFrame(from: start, to: output.count, of: request, at: now)
     }
 }

@@ -1,10 +1,18 @@
-// Retries requests that were refused during a routing table change.
+// Parks the requests that were refused during a routing table change, and sends them again.
+//
+// A refusal includes the request's text, so the forwarding node need not keep it. Retries cover two
+// cases: the forwarding node's table is out of date, or the new owner must wait until the previous
+// owner has stopped serving. A request that got no reply is never resent.
+//
+// Commands on the same connection and key stay in order. A write is resent only when none of them
+// is in flight, and later commands are resent only after the write is answered. If the owner has
+// already executed a later read, that read becomes a miss, because it did not see the write.
 internal import MemcacheProtocol
 internal import Placement
 internal import Primitives
 
 extension Forwarder {
-    /// Queues a request for a retry, or returns false if it cannot be retried.
+    /// Parks a request for a retry, or returns false if it cannot be retried.
     ///
     /// `link` leads to an owner that does not execute writes now, for which only a write with a
     /// soft answer waits. `isWhole` is false if `text` lacks the write's value.
@@ -13,45 +21,42 @@ extension Forwarder {
         isWhole: Bool = true
     ) -> Bool {
         // Refuse the retry if there is no routing table, because it would never be sent.
-        guard table != nil, let queue = replies.connections.find(request.connection) else {
-            return false
-        }
+        guard table != nil, replies.client(of: request.connection) != nil else { return false }
         var request = request
         if request.attempts < .max { request.attempts += 1 }
         (request.isUnordered, request.line) = (false, PendingRequest.noLine)
         // If the key has moved, make the first retry immediately. Back off after that, because the
         // nodes' routing tables may differ for a while.
         let isFirst = epoch > 0 && request.attempts == 1
-        let due = isFirst ? now : request.nextSending(at: now)
-        let plain = Retry(request: request, text: text, due: due, epoch: epoch)
+        var retry = ParkedCommand(request, text, for: .owner)
+        (retry.due, retry.epoch) = (isFirst ? now : request.nextSending(at: now), epoch)
         let failed = link.flatMap { links[$0] }
-        let soft = outages.soften(plain, isWhole: isWhole, failed, parser, at: now)
-        guard var retry = soft ?? (link == nil ? plain : nil), now < retry.end else { return false }
-        if !retries.hasRoom(for: retry) && retry.answer?.early != nil { retry.giveUp(at: now) }
-        guard retries.add(retry) else { return false }
-        pause(queue)
-        return true
+        if !outages.soften(&retry, isWhole: isWhole, failed, parser, at: now) {
+            guard link == nil else { return false }
+            retry.end = request.lastSending
+        }
+        if !waits.parked.hasRoom(for: retry) && retry.answer?.early != nil { retry.giveUp(at: now) }
+        return now < retry.end && park(retry)
     }
 
-    /// Pauses a connection until it has all its replies, because later commands might use the key
-    /// of one that waits.
-    mutating func pause(_ queue: UnsafeMutablePointer<ReplyQueue>) {
-        queue.pointee.pauseUntilAnswered()
-        effects.append(.pause(queue.pointee.number, .owner))
+    /// Removes and returns the retries that are due and would overtake nothing.
+    mutating func takeDueRetries() -> [ParkedCommand] {
+        let marks = waits.parked[.owner].map {
+            $0.isDue(at: now, epoch: epoch) && !wouldOvertake($0.request)
+        }
+        return waits.parked.take(.owner, marked: marks)
     }
 
-    /// Removes and returns the retries that are due.
-    mutating func takeDueRetries() -> [Retry] {
-        var waiting = RetryList()
-        swap(&waiting, &retries)
-        defer { swap(&waiting, &retries) }
-        return waiting.take(at: now, epoch: epoch) { hasConflictingCommand($0) }
+    /// Returns true if a retry is in time and its client still expects the reply.
+    func isWanted(_ retry: ParkedCommand) -> Bool {
+        let queue = replies.connections.find(retry.request.connection)
+        return now < retry.end && queue?.pointee.isBehindCut(retry.request.slot) == false
     }
 
     /// Resends a request to its key's current owner.
-    mutating func resend(_ retry: Retry) {
+    mutating func resend(_ retry: ParkedCommand) {
         guard replies.connections.find(retry.request.connection) != nil else { return }
-        guard retry.isWanted(at: now, replies), let key = parser.key(of: retry.text),
+        guard isWanted(retry), let key = parser.key(of: retry.text),
             let link = findLink(toOwnerOf: key.span.bytes)
         else { return fail(retry.request, isKnown: true) }
         var request = retry.request
@@ -59,25 +64,19 @@ extension Forwarder {
         retry.text.withUnsafeBytes { _ = dispatch(request, $0, over: link) }
     }
 
-    /// Returns true if another command on the same connection and key is in flight or deferred.
-    private func hasConflictingCommand(_ request: PendingRequest) -> Bool {
-        // Most connections have no other pending command.
-        guard let queue = replies.connections.find(request.connection),
-            queue.pointee.waitingCount > 1
-        else { return false }
-        return queue.pointee.deferred.contains { $0.hash == request.hash }
-            || outages.doubtful.contains { $0.request.mayConflict(request) }
-            || links.places.contains { $0?.pointee.hasBeside(request) ?? false }
-    }
-
     /// Returns true if `request` is a read that overtook an earlier request still awaiting a retry.
     ///
     /// The caller must turn such a read into a miss. If a write overtook earlier requests, this
     /// fails those requests and returns false.
     mutating func hasOvertaken(_ request: PendingRequest) -> Bool {
-        guard !retries.isEmpty, retries.holds(before: request) else { return false }
+        func isOvertaken(_ retry: ParkedCommand) -> Bool { request.follows(retry.request) }
+        guard waits.parked.reasons[.owner], waits.parked[.owner].contains(where: isOvertaken) else {
+            return false
+        }
         guard request.failure.isOfChange else { return true }
-        for earlier in retries.take(before: request) { fail(earlier, isKnown: true) }
+        for old in waits.parked.take(.owner, where: isOvertaken) {
+            fail(old.request, isKnown: true)
+        }
         return false
     }
 

@@ -33,8 +33,8 @@ public struct Forwarder: ~Copyable {
     public private(set) var epoch: UInt64 = 0
     /// The limit on reads in flight.
     var reads = ReadWindow()
-    /// Requests that wait to be sent again.
-    var retries = RetryList()
+    /// The connections, commands and replies that wait.
+    var waits = Waits()
     /// The state that decides whether a write without an owner waits or fails.
     var outages = OutageState()
     /// The holders that recently refused a read because they had no copy.
@@ -79,8 +79,10 @@ public struct Forwarder: ~Copyable {
         outages.install(table, after: epoch, at: now)
         self.table = table
         epoch = table.epoch
-        replies.pauseAllWaiting(effects: &effects)
-        replies.resumeForTable(at: Instant(nanoseconds: .max), effects: &effects)
+        for queue in replies.connections.queues where queue.pointee.waitingCount > 0 {
+            pause(queue, for: .order)
+        }
+        unpause(.table) { $0 <= table.epoch }
     }
 
     /// Removes a connection; any later replies for it are dropped.
@@ -89,9 +91,7 @@ public struct Forwarder: ~Copyable {
     mutating func disconnect(_ connection: ConnectionNumber) -> Int {
         guard let queue = replies.connections.find(connection) else { return 0 }
         defer { replies.disconnect(connection) }
-        for link in queue.pointee.blockedBy {
-            links[link]?.pointee.blocked.removeAll { $0 == connection }
-        }
+        if !queue.pointee.pauses.isEmpty { waits.forgetPauses(of: connection) }
         return -queue.pointee.notedBytes
     }
 
@@ -101,7 +101,7 @@ public struct Forwarder: ~Copyable {
         replies.markDirty(queue)
         queue.pointee.keys.insert(hash)
         let slot = queue.pointee.reserve()
-        if queue.pointee.isFull { effects.append(.pause(queue.pointee.number, .replies)) }
+        queue.pointee.pauseIfFull(&effects)
         return slot
     }
 }
@@ -109,8 +109,8 @@ public struct Forwarder: ~Copyable {
 /// An action for the event loop, which carries out effects in order before it reads more commands.
 public enum RouterEffect: Equatable, Sendable {
     /// Stop reading commands from a connection; commands already read may still be executed.
-    case pause(ConnectionNumber, PauseReason)
-    /// Resume reading from a connection, if it is paused.
+    case pause(ConnectionNumber)
+    /// Resume reading from a connection.
     case resume(ConnectionNumber)
     /// Check a connection's reply queue: replies are ready, or the connection may have to be
     /// closed.

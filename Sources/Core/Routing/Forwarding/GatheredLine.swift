@@ -1,14 +1,14 @@
 // Multi-key retrievals whose keys are on other nodes. Each owner gets one request, and the hits are
 // merged in the order of the keys.
 internal import DataPlane
-public import MemcacheProtocol
-public import Primitives
+internal import MemcacheProtocol
+internal import Primitives
 
 /// The text of a multi-key retrieval that is being built for one owner's keys.
-public struct RetrievalText: ~Copyable {
+struct RetrievalText: ~Copyable {
     private var text = ByteWriter(capacity: 512)
     /// The number of keys added.
-    public private(set) var keyCount = 0
+    private(set) var keyCount = 0
     /// The hash of the last key.
     private(set) var hash = KeyHash(value: 0)
     /// The offset of the space before the first key.
@@ -16,11 +16,8 @@ public struct RetrievalText: ~Copyable {
     /// The index of this request among those that the client's command was split into.
     fileprivate(set) var part: Int32 = 0
 
-    /// Creates a command with no keys.
-    public init() {}
-
     /// The bytes built so far, valid until the next change.
-    public var bytes: UnsafeRawBufferPointer { text.unsafeBytes }
+    var bytes: UnsafeRawBufferPointer { text.unsafeBytes }
 
     /// The command's keys as text, with a space before each key.
     var keys: UnsafeRawBufferPointer {
@@ -28,7 +25,7 @@ public struct RetrievalText: ~Copyable {
     }
 
     /// Adds a key, writing the command name first if this is the first key.
-    public mutating func add(
+    mutating func add(
         _ key: UnsafeRawBufferPointer, _ hash: KeyHash, _ verb: Verb, exptime: Int32
     ) {
         if text.count == 0 {
@@ -46,11 +43,21 @@ public struct RetrievalText: ~Copyable {
         self.hash = hash
     }
 
+    /// Replaces the text with the whole command for one key, and returns its ``bytes``.
+    mutating func line(
+        of key: UnsafeRawBufferPointer, _ hash: KeyHash, _ verb: Verb, exptime: Int32
+    ) -> UnsafeRawBufferPointer {
+        removeAll()
+        add(key, hash, verb, exptime: exptime)
+        end()
+        return bytes
+    }
+
     /// Appends the line ending.
-    public mutating func end() { text.append("\r\n") }
+    mutating func end() { text.append("\r\n") }
 
     /// Clears the line but keeps its capacity.
-    public mutating func removeAll() {
+    mutating func removeAll() {
         text.removeAll()
         keyCount = 0
     }

@@ -71,9 +71,11 @@ struct Link: ~Copyable {
     var isSuspect = false
     /// True if the peer has left the cluster and the link stays only for outstanding replies.
     var isRetiring = false
-    /// The connections paused until this link is less busy, each listed once.
-    var blocked: [ConnectionNumber] = []
-    var state = LinkState.opening(WaitingRequests())
+    /// The number of requests in flight at which new ones wait.
+    let busyRequests: Int
+    /// True if connections are paused until this link is less busy.
+    var hasBlocked = false
+    var state = LinkState()
     /// The period in which the peer has executed no writes, if one has had to wait.
     var outage: Outage?
     /// The command lines of the writes in flight, kept only in a cluster with soft answers.
@@ -92,7 +94,7 @@ struct Link: ~Copyable {
     var isBusy: Bool {
         if hold != nil { return true }
         guard let open = state.open, !isSuspect, open.pointee.isAnswering else { return false }
-        return open.pointee.inFlight >= OpenLink.inFlightLimit
+        return open.pointee.inFlight >= busyRequests
             || output.unsent >= OpenLink.busyOutput || open.pointee.isLagging
     }
 
@@ -102,122 +104,40 @@ struct Link: ~Copyable {
     var isCalm: Bool {
         if hold != nil { return false }
         guard let open = state.open, !isSuspect, open.pointee.isAnswering else { return true }
-        return open.pointee.inFlight <= OpenLink.inFlightLimit / 2
+        return open.pointee.inFlight <= busyRequests / 2
             && output.unsent <= OpenLink.busyOutput / 2 && !open.pointee.isLagging
     }
 
     /// True if requests are in flight or held back.
     var isAwaited: Bool { hold != nil || state.open.map { $0.pointee.inFlight > 0 } ?? false }
-
-    /// The requests that wait for the link to open, or for the successor of its peer.
-    var unsent: [(request: PendingRequest, text: [UInt8])] {
-        state.waiting + (hold?.waiting.items ?? [])
-    }
-
-    /// Queues a request that cannot be sent yet, or returns false if it must not wait.
-    mutating func keep(_ request: PendingRequest, _ text: UnsafeRawBufferPointer) -> Bool {
-        if let isKept = hold?.keep(request, text) { return isKept }
-        return !isSuspect && state.keep(request, text)
-    }
-
-    /// Returns true if the link has another request from the same client that may use the same key.
-    func hasBeside(_ request: PendingRequest) -> Bool {
-        if hold?.waiting.hasBeside(request) == true { return true }
-        return switch state {
-        case .opening(let waiting): waiting.hasBeside(request)
-        case .closed: false
-        case .open(let link): link.address.pointee.hasBeside(request)
-        }
-    }
 }
 
-/// The state of a link, with the requests it holds in that state.
-enum LinkState: ~Copyable {
-    /// The first connection attempt has not finished, and requests wait for it.
-    case opening(WaitingRequests)
-    /// An attempt failed or the link broke, and requests fail immediately until it reopens.
-    case closed(next: UInt64)
-    case open(Box<OpenLink>)
-
-    /// The link's state if it is open, otherwise nil.
-    @inline(__always)
-    var open: UnsafeMutablePointer<OpenLink>? {
-        switch self {
-        case .open(let link): link.address
-        default: nil
-        }
-    }
-
-    /// The requests that wait for the link to open.
-    var waiting: [(request: PendingRequest, text: [UInt8])] {
-        switch self {
-        case .opening(let waiting): waiting.items
-        default: []
-        }
-    }
-
-    /// Queues a request until the link's first connection attempt finishes.
+/// The connection of a link.
+struct LinkState: ~Copyable {
+    /// True until the first connection attempt ends; requests wait for it.
     ///
-    /// Returns false if that attempt has already finished or the queue is full.
-    mutating func keep(_ request: PendingRequest, _ text: UnsafeRawBufferPointer) -> Bool {
-        switch consume self {
-        case .opening(var waiting):
-            let hasRoom = !waiting.isFull
-            if hasRoom { waiting.add(request, text) }
-            self = .opening(waiting)
-            return hasRoom
-        case .closed(let next):
-            self = .closed(next: next)
-            return false
-        case .open(let link):
-            self = .open(link)
-            return false
-        }
+    /// Afterwards they fail immediately whenever the link is closed.
+    private(set) var isOpening = true
+    /// The link's state while it is open, otherwise nil.
+    private(set) var open: UnsafeMutablePointer<OpenLink>?
+    /// The number of the first request after the link next opens.
+    private var next = OpenLink.firstNumber
+
+    deinit { open?.deinitialize(count: 1).deallocate() }
+
+    /// Marks the link as open.
+    mutating func open(_ clockDistance: ClockOffset) {
+        precondition(open == nil, "cannot open a link that is already open")
+        (isOpening, open) = (false, .allocate(capacity: 1))
+        open?.initialize(to: OpenLink(clockDistance, first: next))
     }
 
-    /// Removes and returns the requests that timed out while waiting for the link to open.
-    mutating func takeOverdue(at now: Instant) -> [(request: PendingRequest, text: [UInt8])] {
-        switch consume self {
-        case .opening(var waiting):
-            let overdue = waiting.takeOverdue(at: now)
-            self = .opening(waiting)
-            return overdue
-        case .closed(let next): self = .closed(next: next)
-        case .open(let link): self = .open(link)
-        }
-        return []
-    }
-
-    /// Marks the link as open, and returns the requests that were waiting for it.
-    mutating func open(
-        _ clockDistance: ClockOffset
-    ) -> [(request: PendingRequest, text: [UInt8])] {
-        let first: UInt64
-        var waiting: [(request: PendingRequest, text: [UInt8])] = []
-        switch consume self {
-        case .opening(let requests): (first, waiting) = (OpenLink.firstNumber, requests.items)
-        case .closed(let next): first = next
-        case .open: preconditionFailure("cannot open a link that is already open")
-        }
-        self = .open(Box(OpenLink(clockDistance, first: first)))
-        return waiting
-    }
-
-    /// Marks the link as closed, and returns its sent and unsent requests.
-    mutating func close() -> (
-        sent: [PendingRequest], unsent: [(request: PendingRequest, text: [UInt8])]
-    ) {
-        switch consume self {
-        case .opening(let waiting):
-            self = .closed(next: OpenLink.firstNumber)
-            return ([], waiting.items)
-        case .closed(let next):
-            self = .closed(next: next)
-            return ([], [])
-        case .open(let link):
-            let sent = link.address.pointee.takeAll()
-            self = .closed(next: link.address.pointee.nextNumber)
-            return (sent, [])
-        }
+    /// Marks the link as closed, and returns the requests that were in flight.
+    mutating func close() -> [PendingRequest] {
+        isOpening = false
+        guard let link = open.take() else { return [] }
+        defer { link.deinitialize(count: 1).deallocate() }
+        next = link.pointee.nextNumber
+        return link.pointee.takeAll()
     }
 }

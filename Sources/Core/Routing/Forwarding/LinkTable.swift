@@ -9,6 +9,8 @@ public struct LinkTable: ~Copyable {
     private var numbers: [Int] = []
     /// The link to this node itself, for retried requests whose key this node now owns.
     var own: Int?
+    /// The number of requests in flight at which a link is backlogged.
+    var busyRequests = OpenLink.inFlightLimit
     /// The members suspected to have failed.
     private var suspects: [NodeID] = []
 
@@ -22,7 +24,7 @@ public struct LinkTable: ~Copyable {
     /// Adds a link and returns its number, which may be reused from a removed link.
     mutating func add(to member: Member) -> Int {
         let link = UnsafeMutablePointer<Link>.allocate(capacity: 1)
-        link.initialize(to: Link(member: member))
+        link.initialize(to: Link(member: member, busyRequests: busyRequests))
         guard let free = places.firstIndex(where: { $0 == nil }) else {
             places.append(link)
             return places.count - 1

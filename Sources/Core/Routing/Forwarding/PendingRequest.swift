@@ -84,14 +84,9 @@ struct PendingRequest: Sendable {
         return Instant(nanoseconds: deadline.nanoseconds &- Self.timeoutNanoseconds &- postponed)
     }
 
-    /// The time at which a write that waits for its key's next owner gets an error.
-    var endOfWaiting: Instant {
-        Instant(nanoseconds: beganAt.nanoseconds + Outage.limitNanoseconds)
-    }
-
     /// Gives a request that has waited for an owner a full timeout from `now`.
     ///
-    /// - Precondition: `now` is before ``endOfWaiting``.
+    /// - Precondition: The request has waited less than the timeout of ``WaitReason/owner``.
     mutating func postponeDeadline(from now: Instant) {
         let began = beganAt.nanoseconds
         postponedMilliseconds = Int16((now.nanoseconds - began) / 1_000_000)

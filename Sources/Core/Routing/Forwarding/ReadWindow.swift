@@ -50,7 +50,7 @@ struct ReadWindow: Sendable {
     private static let checkMilliseconds: Int64 = 20
 
     /// The window's size in bytes.
-    let limitBytes: Int
+    var limitBytes: Int
     /// A moving average of the reply size per key.
     private var usualBytes = Self.firstReplyBytes
     /// The reads in flight at the start of this iteration, plus those admitted since.
@@ -108,12 +108,19 @@ struct ReadWindow: Sendable {
 
     // MARK: Admission
 
+    /// Returns true if a read would be admitted at once, even after `others`.
+    @inline(__always)
+    func isFree(beside others: Int, _ heldBytes: Int) -> Bool {
+        waiting.isEmpty && hasRoom(after: awaited &+ others, heldBytes)
+    }
+
+    /// Counts a read that is forwarded because its copy is missing.
+    mutating func addRead() { awaited += 1 }
+
     /// Returns true if a connection may forward a read of one key; otherwise it is queued.
     @inline(__always)
     mutating func admit(_ queue: UnsafeMutablePointer<ReplyQueue>, heldBytes: Int) -> Bool {
-        guard waiting.isEmpty && hasRoom(after: awaited, heldBytes) else {
-            return admitInTurn(queue, heldBytes)
-        }
+        guard isFree(beside: 0, heldBytes) else { return admitInTurn(queue, heldBytes) }
         awaited += 1
         return true
     }
@@ -169,9 +176,7 @@ struct ReadWindow: Sendable {
             calledCount += 1
             guard let queue = connections.find(connection) else { continue }
             queue.pointee.readTurn = .called
-            guard queue.pointee.mayResume() else { continue }
-            effects.append(.resume(connection))
-            resumed += 1
+            if queue.pointee.unpause(.window, &effects) { resumed += 1 }
         }
     }
 
@@ -236,11 +241,12 @@ extension ClusterRouter {
         forwarder.links.releaseIdleBuffers()
     }
 
-    /// Returns true if a connection may forward a read of one key.
-    ///
-    /// Otherwise the caller pauses the connection, and asks again when it is resumed.
-    public mutating func admitsRead(of connection: ConnectionNumber) -> Bool {
+    /// Returns true if a connection may forward a read of one key, and otherwise pauses it.
+    @inline(__always)
+    mutating func admitsRead(of connection: ConnectionNumber) -> Bool {
         guard let queue = replies.connections.find(connection) else { return true }
-        return forwarder.reads.admit(queue, heldBytes: replies.connections.heldBytes)
+        if forwarder.reads.admit(queue, heldBytes: replies.connections.heldBytes) { return true }
+        forwarder.pause(queue, for: .window)
+        return false
     }
 }

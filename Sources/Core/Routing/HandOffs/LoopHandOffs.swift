@@ -193,7 +193,7 @@ public struct LoopHandOffs {
                 continue
             }
             let way = TargetLink(
-                opening: link.pointee.openings, 
+                opening: link.pointee.openings,
                 clock: open.pointee.clockDistance.reading(at: now))
             send(
                 place, over: way, output: &output.bytes, sent: output.sent, epoch: forwarder.epoch,

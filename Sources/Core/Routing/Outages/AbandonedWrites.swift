@@ -74,12 +74,16 @@ extension LoopOutages {
         else { return isLate }
         guard !queue.pointee.hasGivenUp else { return true }
         let now = forwarder.now
-        let sent = forwarder.links.places.flatMap { $0?.pointee.values(of: connection) ?? [] }
+        let sent = forwarder.values(of: connection)
         let hasGivenUp =
             isLate || sent.contains { $0.began.duration(to: now) >= StallWatch.timeout }
         let outageStart = now.advanced(by: .zero - Self.ownerlessWait)
-        if hasGivenUp || forwarder.retries.holdsWrite(of: connection, since: outageStart) {
-            forwarder.retries.giveUpWrites(of: connection, at: now)
+        let isInOutage = forwarder.waits.parked[.owner].contains {
+            $0.request.connection == connection && $0.answer != nil
+                && $0.request.beganAt <= outageStart
+        }
+        if hasGivenUp || isInOutage {
+            forwarder.waits.parked.giveUpWrites(of: connection, at: now)
         }
         guard hasGivenUp else { return false }
         queue.pointee.hasGivenUp = true
@@ -91,15 +95,19 @@ extension LoopOutages {
     }
 }
 
-extension Link {
+extension Forwarder {
     /// Returns the command lines of a connection's values that are in flight or about to be sent.
     fileprivate func values(of connection: ConnectionNumber) -> [(line: [UInt8], began: Instant)] {
         func isValue(_ request: PendingRequest) -> Bool {
             request.connection == connection && request.verb.hasDataBlock
         }
-        var found = unsent.filter { isValue($0.request) }.map { ($0.text, $0.request.beganAt) }
-        state.open?.pointee.forEach {
-            if isValue($0) && $0.line >= 0 { found.append((lines[$0.line], $0.beganAt)) }
+        var found = waits.parked.all.filter { $0.link != nil && isValue($0.request) }
+            .map { ($0.text, $0.request.beganAt) }
+        for case let link? in links.places {
+            link.pointee.state.open?.pointee.forEach {
+                guard isValue($0) && $0.line >= 0 else { return }
+                found.append((link.pointee.lines[$0.line], $0.beganAt))
+            }
         }
         return found
     }

@@ -21,10 +21,8 @@ extension Forwarder {
             return outages.deleteResults.append((request.slot, nil))
         }
         guard let write = link.pointee.doubt(request, parser),
-            outages.admitsWrite(isNew: false, at: now)
+            outages.admitsWrite(isNew: false, at: now), park(write)
         else { return fail(request, isKnown: false) }
-        outages.doubtful.append(write)
-        if let queue = replies.connections.find(request.connection) { pause(queue) }
     }
 
     /// Handles the frame that ends a write or an owed delete, or returns false if it is ordinary.

@@ -42,23 +42,13 @@ extension Link {
 
     /// Frees the command line of a write that will get no reply, and returns the write if it has a
     /// soft answer.
-    mutating func doubt(_ request: PendingRequest, _ parser: RequestParser) -> DoubtfulWrite? {
+    mutating func doubt(_ request: PendingRequest, _ parser: RequestParser) -> ParkedCommand? {
         guard request.line != PendingRequest.noLine else { return nil }
         let (line, epoch) = lines.take(request.line)
-        return line.withUnsafeBytes { SoftAnswer($0, request.failure, parser) }
-            .map { DoubtfulWrite(request: request, answer: $0, sent: (member.id, epoch)) }
-    }
-
-    /// Removes and returns the requests that have waited too long for the link to open.
-    ///
-    /// With soft answers they wait only as long as for an owner.
-    mutating func takeOverdue(
-        _ outages: inout OutageState, at now: Instant
-    ) -> [(request: PendingRequest, text: [UInt8])] {
-        guard outages.isEnabled, !state.waiting.isEmpty else { return state.takeOverdue(at: now) }
-        outages.isWatching = true
-        let rest = PendingRequest.timeoutNanoseconds - Outage.waitNanoseconds
-        return state.takeOverdue(at: Instant(nanoseconds: now.nanoseconds + rest))
+        var write = ParkedCommand(request, [], for: .delete)
+        write.answer = line.withUnsafeBytes { SoftAnswer($0, request.failure, parser) }
+        write.sent = (member.id, epoch)
+        return write.answer == nil ? nil : write
     }
 
     /// Probes a peer that leaves requests waiting, and stops using it after 400 ms of silence.

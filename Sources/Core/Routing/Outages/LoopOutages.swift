@@ -1,6 +1,6 @@
 // Answers writes while their key has no owner, in a cluster with soft answers.
 //
-//     not sent ─▶ waits in `RetryList` ─▶ sent, if an owner appears
+//     not sent ─▶ parked for an owner  ─▶ sent, if an owner appears
 //                                     └─▶ after 400 ms: early answer, and a delete is owed
 //     sent, no reply ─▶ a delete is owed ─▶ done at a new, empty owner: late answer
 //                                       └─▶ done at any other owner: outcome unknown
@@ -39,7 +39,7 @@ struct LoopOutages {
 
     /// Returns the longest time until ``step(_:)`` must be called, or nil if there is no work.
     func waitMilliseconds(_ forwarder: borrowing Forwarder) -> Int64? {
-        deletes.isEmpty && forwarder.outages.doubtful.isEmpty ? nil : deletes.waitMilliseconds
+        deletes.isEmpty && !forwarder.waits.parked.reasons[.delete] ? nil : deletes.waitMilliseconds
     }
 
     /// Returns true if commands on a key must wait for an owed delete.
@@ -75,7 +75,8 @@ struct LoopOutages {
     private func noteResending(_ request: PendingRequest, _ forwarder: inout Forwarder) {
         guard request.failure.isOfChange,
             let queue = forwarder.replies.connections.find(request.connection),
-            queue.pointee.waitingCount > 1, forwarder.retries.holds(after: request)
+            queue.pointee.waitingCount > 1,
+            forwarder.waits.parked[.owner].contains(where: { $0.request.follows(request) })
         else { return }
         let time = forwarder.now.advanced(by: .nanoseconds(1))
         queue.pointee.writesFollow = time
@@ -98,10 +99,9 @@ struct LoopOutages {
         return deletes.owe(answer.key, isAdd: answer.isAdd, began: began, &forwarder)
     }
 
-    private mutating func intercept(_ retry: Retry, _ forwarder: inout Forwarder) -> Bool {
+    private mutating func intercept(_ retry: ParkedCommand, _ forwarder: inout Forwarder) -> Bool {
         let request = retry.request
-        guard request.failure.isOfChange, retry.isWanted(at: forwarder.now, forwarder.replies)
-        else { return false }
+        guard request.failure.isOfChange, forwarder.isWanted(retry) else { return false }
         let queue = forwarder.replies.connections.find(request.connection)
         if retry.isGivenUp || queue?.pointee.hasGivenUp == true {
             if let answer = retry.answer {
@@ -124,9 +124,9 @@ struct LoopOutages {
         guard let answer = retry.answer, answer.early == nil, answer.late != nil,
             OwedDeletes.isNewer(answer.key, than: start(of: request, forwarder), forwarder)
         else { return false }
-        forwarder.outages.doubtful.append(
-            DoubtfulWrite(request: request, answer: answer, sent: nil))
-        return true
+        var write = ParkedCommand(request, [], for: .delete)
+        write.answer = answer
+        return forwarder.park(write)
     }
 
     /// Answers a write that no node has executed.
@@ -150,8 +150,8 @@ struct LoopOutages {
     /// Turns the waiting writes of a closed connection into owed deletes.
     mutating func disconnect(_ connection: ConnectionNumber, _ forwarder: inout Forwarder) {
         _ = hangUp(connection, isLate: false, &forwarder)
-        guard !forwarder.retries.isEmpty else { return }
-        for retry in forwarder.retries.take(of: connection) {
+        let retries = forwarder.waits.parked.take(.owner) { $0.request.connection == connection }
+        for retry in retries {
             guard let answer = retry.answer, !answer.isAdd else { continue }
             // The ledger counts an overflow; there is no client left to tell.
             _ = owe(answer, of: retry.request, &forwarder)
@@ -162,21 +162,20 @@ struct LoopOutages {
 
     /// Delivers owed deletes, and answers the writes that have waited for them.
     mutating func step(_ forwarder: inout Forwarder) {
-        var writes: [DoubtfulWrite] = []
-        swap(&writes, &forwarder.outages.doubtful)
         // Record new deletes first, so that an earlier delete of the key cannot settle them.
-        writes = writes.compactMap { owe(for: $0, &forwarder) }
+        let writes = forwarder.waits.parked[.delete].compactMap { owe(for: $0, &forwarder) }
         let settled = deletes.takeResults(&forwarder)
-        forwarder.outages.doubtful = writes.compactMap { review($0, settled, &forwarder) }
+        let waiting = writes.compactMap { review($0, settled, &forwarder) }
+        forwarder.waits.parked.replace(.delete, with: waiting)
         deletes.send(&forwarder)
     }
 
     /// Records the delete that a write waits for; returns nil if the write has been answered.
-    private mutating func owe(for write: DoubtfulWrite, _ forwarder: inout Forwarder)
-        -> DoubtfulWrite?
+    private mutating func owe(for write: ParkedCommand, _ forwarder: inout Forwarder)
+        -> ParkedCommand?
     {
         guard write.stage == .new else { return write }
-        guard owe(write.answer, of: write.request, &forwarder),
+        guard let answer = write.answer, owe(answer, of: write.request, &forwarder),
             write.request.failure != .silent
         else {
             forwarder.fail(write.request, isKnown: write.sent == nil)
@@ -189,17 +188,17 @@ struct LoopOutages {
 
     /// Answers a write if its outcome is decided, or else returns it.
     private func review(
-        _ write: DoubtfulWrite, _ settled: [[UInt8]: OwedDeletes.Ownership],
+        _ write: ParkedCommand, _ settled: [[UInt8]: OwedDeletes.Ownership],
         _ forwarder: inout Forwarder
-    ) -> DoubtfulWrite? {
+    ) -> ParkedCommand? {
         var (write, isUnknown) = (write, false)
         let (request, now) = (write.request, forwarder.now)
-        if write.stage == .owed, let ownership = settled[write.answer.key] {
+        if write.stage == .owed, let ownership = write.answer.flatMap({ settled[$0.key] }) {
             write.stage = .deleted
             isUnknown = !write.isErased(by: ownership)
         }
-        guard write.stage == .deleted, !isUnknown, let text = write.answer.late else {
-            if write.stage == .owed && now < request.endOfWaiting { return write }
+        guard write.stage == .deleted, !isUnknown, let text = write.answer?.late else {
+            if write.stage == .owed && now < write.end { return write }
             forwarder.fail(request, isKnown: false)
             return nil
         }
@@ -211,12 +210,13 @@ struct LoopOutages {
     }
 }
 
-extension DoubtfulWrite {
+extension ParkedCommand {
     /// Returns true if, under this ownership, it makes no difference whether the write was
     /// executed.
     fileprivate func isErased(by ownership: OwedDeletes.Ownership) -> Bool {
         guard let sent else { return ownership.emptySince > 0 }
         // The same node may have executed an `add` under the newer table, and its item is spared.
-        return ownership.emptySince > sent.epoch && !(answer.isAdd && ownership.owner == sent.owner)
+        return ownership.emptySince > sent.epoch
+            && !(answer?.isAdd == true && ownership.owner == sent.owner)
     }
 }

@@ -1,36 +1,12 @@
 // The forwarder's share of outage handling: it notices failures, and `LoopOutages` acts on them.
 internal import MemcacheProtocol
-public import Placement
+internal import Placement
 internal import Primitives
-
-/// A write whose client waits until the key has been deleted at its next owner.
-struct DoubtfulWrite: Sendable {
-    /// The state of the delete that the write waits for.
-    enum Stage: Equatable, Sendable {
-        /// The delete has not been recorded yet.
-        case new
-        case owed
-        /// The delete is done, and the write gets its late answer.
-        case deleted
-    }
-
-    let request: PendingRequest
-    let answer: SoftAnswer
-    /// The node that may have executed the write, and this node's epoch when it was sent.
-    ///
-    /// It is nil for a delete that was never sent.
-    let sent: (owner: NodeID, epoch: UInt64)?
-    var stage = Stage.new
-}
 
 /// The state with which a forwarder decides between waiting and failing.
 struct OutageState {
     /// True if the cluster gives soft answers.
     private(set) var isEnabled = false
-    /// The writes that wait for a delete, oldest first.
-    ///
-    /// Their connections are paused, so the limit on a connection's replies bounds their number.
-    var doubtful: [DoubtfulWrite] = []
     /// The owed deletes that have ended since `LoopOutages` last looked.
     ///
     /// `epoch` is that of the owner's table, or nil if the delete is not confirmed.
@@ -84,8 +60,7 @@ struct OutageState {
         SoftAnswer.applies(to: command) && admitsWrite(isNew: true, at: now)
     }
 
-    /// Returns the retry of a write that gets a soft answer if it waits too long, or nil if the
-    /// write must be handled as if there were no soft answers.
+    /// Gives a write's retry the soft answer that it gets if it waits too long.
     ///
     /// - Parameters:
     ///   - retry: The retry as it would be without soft answers.
@@ -93,28 +68,27 @@ struct OutageState {
     ///   - link: The link to the owner, if that has failed to execute the write.
     ///   - parser: The parser for commands between nodes.
     ///   - now: The current time.
-    /// - Returns: The retry.
+    /// - Returns: False if the write must be handled as if there were no soft answers.
     mutating func soften(
-        _ retry: Retry, isWhole: Bool, _ link: UnsafeMutablePointer<Link>?,
+        _ retry: inout ParkedCommand, isWhole: Bool, _ link: UnsafeMutablePointer<Link>?,
         _ parser: RequestParser, at now: Instant
-    ) -> Retry? {
+    ) -> Bool {
         // A write for this node's own key first reaches a link with its second attempt.
         let (request, isNew) = (retry.request, retry.request.attempts <= 2)
         guard isEnabled,
             let answer = retry.text.withUnsafeBytes({ SoftAnswer($0, request.failure, parser) }),
             admitsWrite(isNew: isNew, at: now),
             link?.pointee.outage.admitsWrite(isNew: isNew, at: now) != false
-        else { return nil }
-        var retry = retry
+        else { return false }
         retry.answer = answer
         guard answer.early != nil else {
             if isNew { sightingWanted = now }
-            return retry
+            return true
         }
         let began = min(request.beganAt, link?.pointee.outage?.began ?? now)
         let end = began.advanced(by: .nanoseconds(Outage.waitNanoseconds))
         retry.due = min(retry.due, end)
         if now >= end || !isWhole { retry.giveUp(at: now) }
-        return retry
+        return true
     }
 }

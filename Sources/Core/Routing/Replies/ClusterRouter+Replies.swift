@@ -11,7 +11,7 @@ public import Primitives
 public enum ReplyDelivery: Equatable, Sendable {
     /// The replies are still in the buffer, and may be sent now.
     case send
-    /// The replies were moved to the connection's queue; if that is full, reading must pause.
+    /// The replies were moved to the connection's queue; if that is full, it is paused.
     case queued(isFull: Bool)
 }
 
@@ -43,8 +43,17 @@ extension ClusterRouter {
         _ reply: inout ReplyBuffer, of connection: RoutedConnection
     ) -> ReplyDelivery {
         guard let queue = connection.queue, replies.hasOutstanding(queue) else { return .send }
-        holdBack(&reply, of: queue)
-        return .queued(isFull: replies.isFull(queue))
+        return enqueue(&reply, of: queue)
+    }
+
+    @usableFromInline
+    mutating func enqueue(_ reply: inout ReplyBuffer, of connection: ConnectionNumber)
+        -> ReplyDelivery
+    {
+        holdBack(&reply, of: connection)
+        let queue = replies.connections.find(connection)
+        queue?.pointee.pauseIfFull(&forwarder.effects)
+        return .queued(isFull: queue?.pointee.isFull == true)
     }
 
     /// Moves `reply` into the connection's queue, behind the replies that are still pending.
@@ -85,16 +94,19 @@ extension ClusterRouter {
     /// Asks for a `reply` effect for a connection before the current iteration ends.
     public mutating func review(_ connection: ConnectionNumber) { replies.review(connection) }
 
-    /// Returns the state of a connection's queue.
+    /// Returns the state of a connection's queue, and resumes the connection if it has drained.
     public mutating func progress(of connection: ConnectionNumber) -> ReplyProgress {
-        replies.progress(of: connection)
+        reviewPauses(of: connection)
+        return replies.progress(of: connection)
     }
 
     /// Appends up to a megabyte of a connection's ready replies to `output`.
     public mutating func takeReplies(
         of connection: ConnectionNumber, into output: inout ByteWriter
     ) -> ReplyProgress {
-        replies.takeReplies(of: connection, into: &output)
+        let progress = replies.takeReplies(of: connection, into: &output)
+        reviewPauses(of: connection)
+        return progress
     }
 
     // MARK: Cutting
@@ -122,7 +134,7 @@ extension ClusterRouter {
     /// Answers a client's text or meta command for a key that no node can serve now.
     ///
     /// - Returns: False if the connection was cut.
-    public mutating func refuse(
+    mutating func refuse(
         _ command: PeerCommand, of connection: inout RoutedConnection,
         behind reply: inout ReplyBuffer
     ) -> Bool {

@@ -26,6 +26,8 @@ public struct ConnectionTable: ~Copyable {
     /// Each queue is allocated separately, so that adding one does not move the others.
     private var places: [UnsafeMutablePointer<ReplyQueue>] = []
     private var free: [Int32] = []
+    /// The number of pending replies at which a connection pauses.
+    var slotLimit = ReplyQueue.slotLimit
     /// A counter that the queues update; see ``heldBytes``.
     private let held = UnsafeMutablePointer<Int>.allocate(capacity: 1)
 
@@ -53,13 +55,13 @@ public struct ConnectionTable: ~Copyable {
             let number = ConnectionNumber(
                 place: place, generation: queue.pointee.number.generation &+ 1)
             queue.pointee = ReplyQueue(client, number, isPeer: isPeer)
-            queue.pointee.heldBytes = held
+            (queue.pointee.heldBytes, queue.pointee.slotLimit) = (held, slotLimit)
             return number
         }
         let number = ConnectionNumber(place: Int32(places.count), generation: 0)
         let queue = UnsafeMutablePointer<ReplyQueue>.allocate(capacity: 1)
         queue.initialize(to: ReplyQueue(client, number, isPeer: isPeer))
-        queue.pointee.heldBytes = held
+        (queue.pointee.heldBytes, queue.pointee.slotLimit) = (held, slotLimit)
         places.append(queue)
         return number
     }

@@ -31,11 +31,6 @@ public struct ReplyOrder: ~Copyable {
     @inlinable
     public static var firstReads: Int { 32 }
 
-    /// Nanoseconds that a peer's request waits for this node to get a newer routing table.
-    ///
-    /// The table arrives within a heartbeat or two, unless this node is cut off from the leader.
-    static let tableTimeout: Int64 = 300_000_000
-
     var connections = ConnectionTable()
     /// The connections whose queues have changed since the last flush.
     private(set) var dirty: [ConnectionNumber] = []
@@ -43,8 +38,6 @@ public struct ReplyOrder: ~Copyable {
     ///
     /// The caller must close them before it executes another command.
     public private(set) var cut: [ConnectionNumber] = []
-    /// The earliest deadline among the links waiting for a newer routing table.
-    private var tableDeadline: Instant?
 
     // MARK: Connections
 
@@ -182,29 +175,11 @@ public struct ReplyOrder: ~Copyable {
         return progress(queue)
     }
 
-    // MARK: Pausing and ordering
+    // MARK: Limits and order
 
     /// Returns how many more reads a connection may forward.
     public func readRoom(of connection: ConnectionNumber) -> Int {
         connections.find(connection).map { $0.pointee.room } ?? Self.firstReads
-    }
-
-    /// Returns true if a connection's queue is too full to read more commands.
-    public func isFull(_ connection: ConnectionNumber) -> Bool {
-        connections.find(connection)?.pointee.isFull ?? false
-    }
-
-    /// Pauses each connection that is waiting for replies, until those replies have arrived.
-    mutating func pauseAllWaiting(effects: inout [RouterEffect]) {
-        for queue in connections.queues where queue.pointee.waitingCount > 0 {
-            queue.pointee.pauseUntilAnswered()
-            effects.append(.pause(queue.pointee.number, .replies))
-        }
-    }
-
-    /// Returns true if a paused connection may resume.
-    mutating func mayResume(_ connection: ConnectionNumber) -> Bool {
-        connections.find(connection)?.pointee.mayResume() ?? true
     }
 
     /// Returns true if a connection may have a pending command on a key.
@@ -222,35 +197,6 @@ public struct ReplyOrder: ~Copyable {
     func mayAskHolder(_ hash: KeyHash, of connection: ConnectionNumber) -> Bool {
         guard let queue = connections.find(connection) else { return true }
         return queue.pointee.isEmpty && !queue.pointee.keys.isOrdered(hash)
-    }
-
-    // MARK: Peers with a newer routing table
-
-    /// Pauses a link until this node has the peer's routing table, or returns false if the wait has
-    /// timed out.
-    mutating func pauseForTable(_ queue: UnsafeMutablePointer<ReplyQueue>, at now: Instant) -> Bool
-    {
-        guard queue.pointee.pauseForTable(at: now, patience: Self.tableTimeout) else {
-            return false
-        }
-        let deadline = queue.pointee.pausedForTable ?? now
-        tableDeadline = min(tableDeadline ?? deadline, deadline)
-        return true
-    }
-
-    /// Resumes the links whose wait for a routing table has timed out by `now`.
-    mutating func resumeForTable(at now: Instant, effects: inout [RouterEffect]) {
-        guard let first = tableDeadline, now >= first else { return }
-        tableDeadline = nil
-        for queue in connections.queues {
-            guard let deadline = queue.pointee.pausedForTable else { continue }
-            if now >= deadline {
-                queue.pointee.endPauseForTable()
-                effects.append(.resume(queue.pointee.number))
-            } else {
-                tableDeadline = min(tableDeadline ?? deadline, deadline)
-            }
-        }
     }
 
     // MARK: Binary clients

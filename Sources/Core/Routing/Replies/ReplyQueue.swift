@@ -26,18 +26,6 @@ struct ReplyQueue: ~Copyable {
         var echo: [UInt8]?
     }
 
-    /// The state of reading from the connection: running, or paused for one of several reasons.
-    private enum Reads: Equatable {
-        case going
-        /// Paused because too many reads are in flight, until that number is down to half the
-        /// limit.
-        case pausedForRoom
-        /// Paused until all replies have arrived, so that later commands cannot overtake them.
-        case pausedUntilAnswered
-        /// Paused until this node has the routing table that the peer is using.
-        case pausedForTable
-    }
-
     /// The number of pending replies at which the connection stops executing commands.
     static let slotLimit = 1024
     /// The maximum number of reads in flight, and the target for the total size of their replies.
@@ -60,14 +48,14 @@ struct ReplyQueue: ~Copyable {
     let isPeer: Bool
     /// True if the event loop will check this queue before the end of the event loop iteration.
     var isDirty = false
-    /// The numbers of the backlogged links that this connection is waiting for.
-    var blockedBy: [Int] = []
+    /// The reasons for which the connection is paused; it runs when there is none.
+    var pauses = WaitReasons()
+    /// True if a wait for a routing table has timed out, so that later requests do not wait again.
+    var hasMissedTable = false
+    /// The number of pending replies at which this connection pauses.
+    var slotLimit = Self.slotLimit
     /// The connection's place among the clients that wait for the ``ReadWindow``.
     var readTurn = ReadWindow.Turn.none
-    /// The time at which to stop waiting for the peer's newer routing table.
-    ///
-    /// It stays set after it has passed, so that the peer's later requests do not wait again.
-    private(set) var tableDeadline: Instant?
     /// The commands waiting on this node for their keys' copies to be invalidated.
     var deferred: [DeferredCommand] = []
     /// The time just after a write was last resent ahead of another command on its key.
@@ -75,7 +63,6 @@ struct ReplyQueue: ~Copyable {
     /// True if the client has hung up on a waiting write, so that none of its writes is resent.
     var hasGivenUp = false
 
-    private var reads = Reads.going
     /// The keys with pending commands.
     var keys = WaitingKeys()
     /// The number of the last reply that may be sent; later replies are discarded.
@@ -125,7 +112,7 @@ struct ReplyQueue: ~Copyable {
     var isDrained: Bool { head == slots.count }
     var isEmpty: Bool { isDrained && !hasReady }
     var byteCount: Int { keptBytes + readyBytes.count - handed }
-    var isFull: Bool { waitingCount >= Self.slotLimit || byteCount >= Self.byteLimit }
+    var isFull: Bool { waitingCount >= slotLimit || byteCount >= Self.byteLimit }
     /// The number of additional reads that the connection may forward before it must wait.
     var room: Int { window - waitingCount }
 
@@ -306,31 +293,24 @@ struct ReplyQueue: ~Copyable {
 // MARK: Back-pressure
 
 extension ReplyQueue {
-    /// Returns true if the client's next command must wait.
-    ///
-    /// `isRead` is true if the command just forwarded was a read.
-    mutating func isFull(afterRead isRead: Bool) -> Bool {
-        if isRead && room <= 0 && reads == .going { reads = .pausedForRoom }
-        return reads != .going || isFull
+    /// Pauses the connection if its queue is full; `isRead` is true after a forwarded read.
+    @inline(__always)
+    mutating func pauseIfFull(afterRead isRead: Bool = false, _ effects: inout [RouterEffect]) {
+        if isRead && room <= 0 { pause(for: .reads, &effects) }
+        if isFull { pause(for: .replies, &effects) }
     }
 
-    /// True if reading commands is paused.
-    var isPaused: Bool { reads != .going }
-
-    /// Pauses reading commands until all replies have arrived.
-    mutating func pauseUntilAnswered() { reads = .pausedUntilAnswered }
-
-    /// Resumes the connection and returns true if the queue has drained far enough.
-    mutating func mayResume() -> Bool {
-        let limit: Int
-        switch reads {
-        case .pausedForTable: return false
-        case .pausedUntilAnswered where waitingCount > 0: return false
-        case .pausedForRoom: limit = window
-        case .going, .pausedUntilAnswered: limit = Self.slotLimit
-        }
-        guard waitingCount <= limit / 2 && byteCount <= Self.byteLimit / 2 else { return false }
-        reads = .going
+    /// Ends the pauses for which the queue has drained far enough.
+    ///
+    /// - Returns: True if that ends a wait for a fill.
+    mutating func endPauses(_ effects: inout [RouterEffect]) -> Bool {
+        guard byteCount <= Self.byteLimit / 2 else { return false }
+        if waitingCount <= slotLimit / 2 { unpause(.replies, &effects) }
+        if waitingCount <= window / 2 { unpause(.reads, &effects) }
+        guard waitingCount == 0 else { return false }
+        unpause(.order, &effects)
+        guard pauses[.fill] else { return false }
+        unpause(.fill, &effects)
         return true
     }
 
@@ -345,25 +325,6 @@ extension ReplyQueue {
             ? Self.readLimit : max(4, Self.expectedBytes * count / bytes)
         window = min(window + count, fitting)
     }
-
-    /// Pauses until this node has the peer's routing table, or returns false if the wait has timed
-    /// out.
-    mutating func pauseForTable(at now: Instant, patience: Int64) -> Bool {
-        let deadline = tableDeadline ?? Instant(nanoseconds: now.nanoseconds + patience)
-        tableDeadline = deadline
-        guard now < deadline else { return false }
-        reads = .pausedForTable
-        return true
-    }
-
-    /// Resets the timeout for waiting for a routing table, because this node now has the peer's.
-    mutating func noteCommonTable() { tableDeadline = nil }
-
-    /// The deadline of the wait for a routing table, or nil if the link is not paused for one.
-    var pausedForTable: Instant? { reads == .pausedForTable ? tableDeadline : nil }
-
-    /// Ends the wait for a routing table, whether or not it has arrived.
-    mutating func endPauseForTable() { if reads == .pausedForTable { reads = .going } }
 }
 
 // MARK: Invariants
@@ -389,9 +350,13 @@ extension ReplyQueue {
             .map { headNumber + $0 - head }
     }
 
-    /// True if the connection is certain to resume, as long as its client reads its replies.
-    private var willResume: Bool {
-        waitingCount > 0 || hasReady || isDirty || pausedForTable != nil || !blockedBy.isEmpty
+    /// Returns true if the queue or the read window will end a pause, given that the client reads.
+    func willEnd(_ reason: WaitReason) -> Bool {
+        switch reason {
+        case .replies, .reads, .order, .fill: waitingCount > 0 || hasReady || isDirty
+        case .window: readTurn == .waiting || readTurn == .unfinished
+        default: false
+        }
     }
 
     /// A description of the queue's first violated invariant, or nil if all hold.
@@ -409,7 +374,6 @@ extension ReplyQueue {
         if head < slots.count, case .ready = slots[head].reply { return "the first reply is stuck" }
         if bytes != keptBytes { return "\(bytes) bytes buffered, but \(keptBytes) counted" }
         if further != furtherKeys { return "\(further) extra keys, but \(furtherKeys) counted" }
-        if isPaused && !willResume { return "the connection is paused and will never resume" }
         if handed > readyBytes.count { return "sent \(handed) bytes of only \(readyBytes.count)" }
         return nil
     }

@@ -60,8 +60,8 @@ struct ConnectionState: ~Copyable {
     private(set) var partial = PartialCommand()
     /// The replies that the socket has not taken yet.
     private(set) var output: UnsafeMutablePointer<PendingOutput>?
-    /// One bit for each ``PauseReason`` since the connection last ran.
-    private var pauses: UInt8 = 0
+    /// True while the router has a reason to pause the connection.
+    private(set) var isPaused = false
     /// True if the connection's input is already part of this iteration's batch.
     private(set) var isBatched = false
     /// True if buffered commands wait for the next iteration; the socket is not read until then.
@@ -292,28 +292,19 @@ extension ConnectionState {
         case read
     }
 
-    @inline(__always)
-    var isPaused: Bool { pauses != 0 }
-
-    /// Returns true if `reason` is among the reasons for the current pause.
-    @inline(__always)
-    func isPaused(for reason: PauseReason) -> Bool { pauses & 1 << reason.rawValue != 0 }
-
     /// True if no commands may run, because replies are unread or the connection is paused.
     @inline(__always)
     var isBlocked: Bool { output != nil || isPaused }
 
     /// Stops executing commands until the router resumes the connection.
-    mutating func pause(for reason: PauseReason) { pauses |= 1 << reason.rawValue }
+    mutating func pause() { isPaused = true }
 
     /// Records that the client of a paused connection has closed its sending side.
     mutating func noteHangUp() { hasHungUp = true }
 
-    /// Ends the pause, whatever its reasons.
-    ///
-    /// If the next command must still wait for a flush or a link, it pauses the connection again.
+    /// Ends the pause.
     mutating func resume(at second: UInt32) {
-        pauses = 0
+        isPaused = false
         lastActiveSecond = second
     }
 

@@ -50,9 +50,6 @@ extension LoopClients {
         guard !connection.state.isClosed else { return }
         if progress.mustClose { return close(connection, &router) }
         guard connection.state.output == nil else { return }
-        if connection.state.isPaused && router.mayResume(number) {
-            resumeReads(connection, &router)
-        }
         guard progress.isIdle else { return }
         switch connection.state.nextStep(hasOutstanding: false) {
         case .close: close(connection, &router)
@@ -114,7 +111,7 @@ extension LoopClients {
         setInterest(connection, 0)
         noteHangUp(connection, &router)
         // Keep waiting if the client sent more commands after the read.
-        guard let queue = connection.pointee.routed, connection.state.isPaused(for: .fill),
+        guard let queue = connection.pointee.routed, router.isPaused(queue, for: .fill),
             connection.pointee.input.count == 0, connection.pointee.isAtEndOfInput
         else { return }
         connection.state.beginClosing()

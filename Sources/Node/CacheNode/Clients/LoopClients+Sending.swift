@@ -30,7 +30,7 @@ extension LoopClients {
         guard reply.count > 0 else { return }
         switch router.release(&reply, of: connection.pointee.routing) {
         case .send: sendComposed(to: connection, &router)
-        case .queued(let isFull): if isFull { connection.state.pause(for: .replies) }
+        case .queued(let isFull): if isFull { connection.state.pause() }
         }
     }
 

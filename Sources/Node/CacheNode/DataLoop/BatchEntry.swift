@@ -35,23 +35,13 @@ struct BatchEntry {
         /// The end of a long multi-key read, for which only `END` remains to be sent.
         case end
 
-        /// One key of a retrieval, to be forwarded to another node.
-        case forwardKey(ForwardedKey)
-        /// A command to be forwarded to another node.
-        case forward(ForwardedCommand)
-        /// One key of a `get` that may be answered from a local copy of a hot key.
-        case copyKey(CopyKey)
-        /// A meta get that may be answered from a local copy of a hot key.
-        case copyCommand(CopyCommand)
-        /// One key of a `get` or `gat` that this node is currently not allowed to serve.
-        case withheldKey(WithheldKey)
-        /// A command that this node is currently not allowed to execute.
-        case withheld(WithheldCommand)
+        /// A command, or one key of a retrieval, that this node does not serve now.
+        case elsewhere(RoutedCommand)
+        /// A part of a peer's request whose deadline has passed.
+        case overdue
 
         /// A binary request on one key.
         case binary(LocalCommand)
-        /// A single-key binary request that must be forwarded, read from a copy or refused.
-        case binaryElsewhere(BinaryForward)
         /// A binary request that the node answers itself or rejects.
         case binaryAnswer(command: UInt8)
 
@@ -97,7 +87,7 @@ struct KeyBytes {
     }
 }
 
-// The field order keeps each struct below at most 24 bytes, and an entry at most 48 bytes.
+// The field order keeps each struct below small, and an entry at most 48 bytes.
 
 /// One key of a retrieval that this node answers.
 struct LocalKey {
@@ -123,84 +113,21 @@ struct LocalCommand {
     let notBefore: Version
 }
 
-/// One key of a retrieval that is forwarded to another node.
-struct ForwardedKey {
-    let key: KeyBytes
-    /// True if `END` follows this key.
-    let isLast: Bool
-    /// True if this is the only key on its line.
-    let isOnly: Bool
-    /// True if the request goes to a node with a copy of the key rather than to the key's owner.
-    let isToHolder: Bool
-    /// The expiry that `gat` sets, truncated to the significant 32 bits.
-    let exptime: Int32
-    /// The destination node's index in the routing table.
-    let node: Int32
-}
-
-/// A command that another node executes.
-struct ForwardedCommand {
-    /// The command's offset and length in the connection's input window.
-    let start: UInt32
-    let byteCount: UInt32
-    /// The destination node's index in the routing table.
-    let node: Int32
-    /// The command's index in `RequestBatch.commands`.
-    let command: UInt8
-    /// True if the request goes to a node with a copy of the key rather than to the key's owner.
-    let isToHolder: Bool
-}
-
-/// A binary request for a key that another node serves, or that no node can serve now.
-struct BinaryForward {
-    /// The value of ``node`` if the request cannot be forwarded.
-    static let noNode: Int32 = -1
+/// A command, or one key of a retrieval, with the route that the router chose for it.
+struct RoutedCommand {
+    enum Form: UInt8 {
+        /// A key of a retrieval that other keys follow, the last of several, or the only one.
+        case innerKey, lastKey, onlyKey
+        case text, binary
+    }
 
     let key: KeyBytes
-    /// The command's index in `RequestBatch.commands`.
+    let form: Form
+    /// The command's index in `RequestBatch.commands`; unused for the keys of a retrieval.
     let command: UInt8
-    /// True if the request goes to a node with a copy of the key rather than to the key's owner.
-    let isToHolder: Bool
-    /// The request's offset in the connection's input window.
-    let lineStart: UInt32
-    /// The destination node's index in the routing table.
-    let node: Int32
-}
-
-/// One key of a retrieval that this node may hold a copy of.
-struct CopyKey {
-    let key: KeyBytes
-    /// True if `END` follows this key.
-    let isLast: Bool
-    /// True if this is the only key on its line.
-    let isOnly: Bool
-    let held: HeldKey
-}
-
-/// A meta get for a key that this node may hold a copy of.
-struct CopyCommand {
-    let key: KeyBytes
-    /// The command's index in `RequestBatch.commands`.
-    let command: UInt8
-    /// The command line's offset in the connection's input window.
-    let lineStart: UInt32
-    let held: HeldKey
-}
-
-/// One key of a retrieval that cannot be served now.
-struct WithheldKey {
-    /// True if `END` follows this key.
-    let isLast: Bool
-    /// True if this is the only key on its line.
-    let isOnly: Bool
-    let reason: ServeGate.Refusal
-}
-
-/// A command that cannot be executed now.
-struct WithheldCommand {
-    /// The command's index in `RequestBatch.commands`.
-    let command: UInt8
-    let reason: ServeGate.Refusal
+    /// The command's offset in the connection's input window, or the expiry that `gat` sets.
+    let argument: UInt32
+    let route: KeyRoute
 }
 
 /// The beginning of another node's request.
@@ -233,10 +160,7 @@ extension BatchEntry {
         switch step {
         case .key(let step): step.key.bytes
         case .metaKey(let step), .command(let step), .binary(let step): step.key.bytes
-        case .binaryElsewhere(let step): step.key.bytes
-        case .forwardKey(let step): step.key.bytes
-        case .copyKey(let step): step.key.bytes
-        case .copyCommand(let step): step.key.bytes
+        case .elsewhere(let step): step.key.bytes
         default: UnsafeRawBufferPointer(start: nil, count: 0)
         }
     }
@@ -246,23 +170,7 @@ extension BatchEntry {
         switch step {
         case .key(let step): step.isLast
         case .clusterKey(let isLast): isLast
-        case .forwardKey(let step): step.isLast
-        case .copyKey(let step): step.isLast
-        case .withheldKey(let step): step.isLast
         default: false
-        }
-    }
-
-    /// The entry's index in the batch's commands; nil for the keys of a retrieval.
-    var command: Int? {
-        switch step {
-        case .metaKey(let step), .command(let step), .binary(let step): Int(step.command)
-        case .binaryElsewhere(let step): Int(step.command)
-        case .node(let command), .failure(let command), .binaryAnswer(let command): Int(command)
-        case .forward(let step): Int(step.command)
-        case .copyCommand(let step): Int(step.command)
-        case .withheld(let step): Int(step.command)
-        default: nil
         }
     }
 }

@@ -1,4 +1,4 @@
-// Executes binary requests on keys locally or forwards them to the key's owner.
+// Executes binary requests on keys that this node serves.
 internal import DataPlane
 internal import HotKeys
 internal import MemcacheProtocol
@@ -25,37 +25,5 @@ extension DataLoop {
         let miss = Array(clients.reply.bytes.unsafeBytes[start...])
         clients.reply.bytes.truncate(to: start)
         if !waitAfterMiss(entry) { clients.reply.bytes.append(miss.span.bytes) }
-    }
-
-    /// Handles a request for a key that another node owns or that no node may serve now.
-    @inline(never)
-    mutating func executeElsewhere(
-        _ entry: UnsafeMutablePointer<BatchEntry>, _ request: BinaryForward,
-        _ connection: ConnectionPointer
-    ) {
-        let command = keyedCommand(of: entry)
-        let member = request.node == BinaryForward.noNode ? nil : Int(request.node)
-        noteExecuted(entry.pointee.verb)
-        let isRead = member != nil && entry.pointee.verb == .gets
-        if isRead && answerFromCopy(entry, command, connection) {
-            return counters.add(.clientKeys, 1)
-        }
-        if sharesMemory, isRead, let member,
-            answerFromRegion(entry, command, to: member, isToHolder: request.isToHolder, connection)
-        {
-            return
-        }
-        if member != nil { countForward(of: entry) }
-        if isRead {
-            let head = batch.heads[Int(request.command)]
-            if hasFillRules && shared.configuration.fillRules.apply(to: head, command.key)
-                && waitAfterMiss(entry)
-            {
-                return
-            }
-        }
-        router.forward(
-            binary: command, to: member, isToHolder: request.isToHolder,
-            of: &connection.pointee.routing, behind: &clients.reply)
     }
 }

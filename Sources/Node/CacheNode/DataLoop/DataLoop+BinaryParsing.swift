@@ -132,23 +132,7 @@ extension DataLoop {
             batch.commands + slot, key, hash, of: &connection.pointee.routing)
         let lineStart = UInt32(truncatingIfNeeded: windows[window].parsed)
         guard case .here(let notBefore) = place else {
-            let line = windows[window].parsed..<windows[window].parsed &+ bytes
-            let (node, isToHolder): (Int32, Bool)
-            switch route(slot, key, hash, place, window, line) {
-            // Try the local copy first, and ask the owner only if it is missing.
-            case .copy(let held): (node, isToHolder) = (held.owner, false)
-            case .member(let member, let isHolder): (node, isToHolder) = (Int32(member), isHolder)
-            case .refused: (node, isToHolder) = (BinaryForward.noNode, false)
-            case nil: return
-            }
-            batch.commandCount &+= 1
-            let forward = BinaryForward(
-                key: keyBytes, command: UInt8(truncatingIfNeeded: slot), isToHolder: isToHolder,
-                lineStart: lineStart, node: node)
-            appendStep(.binaryElsewhere(forward), window, verb, hash)
-            windows[window].parsed &+= bytes
-            if CommandGroup(verb).mayReturnValue { limitReads(window) }
-            return
+            return appendRouted(.binary, window, slot, verb, keyBytes, hash, place, bytes: bytes)
         }
         let shard = shards.shard(of: hash)
         probes[shard].prefetchBucket(hash)

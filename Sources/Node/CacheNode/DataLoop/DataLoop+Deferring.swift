@@ -21,24 +21,21 @@ extension DataLoop {
                 behind: &clients.reply)
         else { return clients.closeCutConnections(&router) }
         if entry.pointee.isPart || execution == .skipped {
-            return skip(entry, isLast: entry.pointee.endsRetrieval)
+            guard entry.pointee.endsRetrieval else { return }
+            endRetrieval()
         }
         noteExecuted(entry.pointee.verb)
     }
 
     /// Returns the router's description of an entry's command.
-    func keyedCommand(of entry: UnsafeMutablePointer<BatchEntry>) -> KeyedCommand {
+    private func keyedCommand(of entry: UnsafeMutablePointer<BatchEntry>) -> KeyedCommand {
         let verb = entry.pointee.verb
         let form: KeyedCommand.Form =
             switch entry.pointee.step {
             case .key(let key): .retrieval(verb, exptime: key.exptime, isPart: !key.isOnly)
-            case .forwardKey(let key): .retrieval(verb, exptime: key.exptime, isPart: !key.isOnly)
             case .metaKey(let step), .command(let step):
                 .text(received(entry, step.command, step.lineStart))
             case .binary(let step):
-                .binary(
-                    received(entry, step.command, step.lineStart), batch.heads + Int(step.command))
-            case .binaryElsewhere(let step):
                 .binary(
                     received(entry, step.command, step.lineStart), batch.heads + Int(step.command))
             default: preconditionFailure("\(entry.pointee.step) cannot wait")
@@ -76,7 +73,7 @@ extension DataLoop {
     }
 
     /// Returns true if the connection has sent nothing after this entry.
-    private func isLast(_ entry: UnsafeMutablePointer<BatchEntry>) -> Bool {
+    func isLast(_ entry: UnsafeMutablePointer<BatchEntry>) -> Bool {
         let window = entry.pointee.window
         guard windows[Int(window)].parsed == windows[Int(window)].count else { return false }
         var next = entry + 1

@@ -18,9 +18,7 @@ extension DataLoop {
         let count = batch.count
         guard count > 0 else { return }
         // A peer request that began in the previous batch may have passed its deadline.
-        if isClustered && router.served?.isOverdue == true {
-            batch.withhold(from: 0, .expired)
-        }
+        if isClustered && router.served?.isOverdue == true { batch.skipRequest(from: 0) }
         var lookups = 0
         for position in 0..<count where batch.entries[position].shard >= 0 {
             lookups &+= 1
@@ -69,17 +67,14 @@ extension DataLoop {
             }
         case .binary(let request):
             executeBinary(entry, request, connection)
-        case .binaryElsewhere(let request):
-            executeElsewhere(entry, request, connection)
         case .binaryAnswer(let command):
             answerBinary(Int(command), window: Int(entry.pointee.window))
-        case .copyKey(let key):
-            retrieveCopy(entry, key, connection)
-        case .copyCommand(let command):
-            executeCopy(entry, command, connection)
-        case .forwardKey, .forward, .requestStart, .requestEnd, .requestRefused, .withheldKey,
-            .withheld:
-            executeBetweenNodes(entry, connection)
+        case .elsewhere(let step):
+            dispatch(entry, step, connection)
+        case .overdue:
+            break
+        case .requestStart, .requestEnd, .requestRefused:
+            executeFraming(entry, connection)
         }
         if clients.reply.count > Self.deliverBytes && router.served == nil {
             sendGathered()

@@ -1,5 +1,7 @@
-// Forwards or rejects commands for keys that this node cannot serve now.
+// Passes the commands for keys that this node does not serve now to the router.
+
 internal import DataPlane
+internal import HotKeys
 internal import MemcacheProtocol
 internal import NodeTransport
 internal import Placement
@@ -10,92 +12,53 @@ internal import Storage
 extension DataLoop {
     // MARK: Adding to the batch
 
-    /// Returns the route for a command whose key this node cannot serve now, or nil if the client
+    /// Returns the route for a command whose key this node does not serve now, or nil if the client
     /// must wait first.
     ///
     /// `line` is the command's range in its window, or nil for one key of a multi-key retrieval.
+    @inline(__always)
     mutating func route(
         _ slot: Int, _ key: UnsafeRawBufferPointer, _ hash: KeyHash, _ place: KeyPlace,
         _ window: Int, _ line: Range<Int>?
     ) -> KeyRoute? {
         let connection = windows[window].connection
-        if case .flushing = place {
-            connection.state.pause(for: .flush)
-            return nil
-        }
         let route = router.route(
-            batch.commands[slot], key.bytes, hash, place,
-            isAlone: line == 0..<windows[window].count, of: connection.pointee.routed)
-        guard case .member(let member, _) = route else { return route }
-        if batch.isBusy(member, { router.isLinkBusy(to: member) }) {
-            router.block(router.queue(of: connection), on: member)
-        } else if !batch.commands[slot].verb.mayReturnValue
-            || router.admitsRead(of: router.queue(of: connection))
-        {
-            return route
-        }
-        connection.state.pause(for: .link)
-        return nil
+            batch.commands[slot], key, hash, place, isAlone: line == 0..<windows[window].count,
+            of: &connection.pointee.routing)
+        if case nil = route { connection.state.pause() }
+        return route
     }
 
-    /// Adds a command to the batch according to its route.
-    mutating func appendCommand(
-        _ route: KeyRoute, _ window: Int, _ slot: Int, _ key: KeyBytes, _ hash: KeyHash, bytes: Int
+    /// Routes a text or binary command of `bytes` bytes, and adds it to the batch if it may go on.
+    mutating func appendRouted(
+        _ form: RoutedCommand.Form, _ window: Int, _ slot: Int, _ verb: Verb, _ key: KeyBytes,
+        _ hash: KeyHash, _ place: KeyPlace, bytes: Int
     ) {
-        let (verb, start) = (batch.commands[slot].verb, UInt32(windows[window].parsed))
+        let start = windows[window].parsed
+        guard let route = route(slot, key.bytes, hash, place, window, start..<start &+ bytes) else {
+            return
+        }
         batch.commandCount &+= 1
         windows[window].parsed &+= bytes
-        switch route {
-        case .copy(let held):
-            let copy = CopyCommand(key: key, command: UInt8(slot), lineStart: start, held: held)
-            appendCopy(.copyCommand(copy), window, verb, hash)
-        case .member(let node, let isToHolder):
-            let command = ForwardedCommand(
-                start: start, byteCount: UInt32(bytes), node: Int32(node), command: UInt8(slot),
-                isToHolder: isToHolder)
-            appendStep(.forward(command), window, verb, hash)
-            if verb.mayReturnValue { limitReads(window) }
-        case .refused(let reason):
-            appendStep(
-                .withheld(WithheldCommand(command: UInt8(slot), reason: reason)), window, verb)
+        let step = RoutedCommand(
+            key: key, form: form, command: UInt8(slot), argument: UInt32(start), route: route)
+        append(step, window, verb, hash)
+    }
+
+    /// Adds a routed command or key to the batch, which runs early if the client has reached its
+    /// limit on reads in flight.
+    @inline(__always)
+    mutating func append(_ step: RoutedCommand, _ window: Int, _ verb: Verb, _ hash: KeyHash) {
+        var entry = BatchEntry(
+            hash: hash, window: Int32(truncatingIfNeeded: window), verb: verb,
+            step: .elsewhere(step))
+        if case .copy = step.route {
+            let shard = shards.shard(of: hash)
+            probes[shard].prefetchBucket(hash)
+            entry.shard = Int16(truncatingIfNeeded: shard)
         }
-    }
-
-    /// Adds one key of a retrieval to the batch according to its route.
-    mutating func appendKey(
-        _ route: KeyRoute, _ window: Int, _ verb: Verb, _ key: KeyBytes, _ hash: KeyHash,
-        exptime: Int64, isLast: Bool, isOnly: Bool
-    ) {
-        switch route {
-        case .copy(let held):
-            let copy = CopyKey(key: key, isLast: isLast, isOnly: isOnly, held: held)
-            appendCopy(.copyKey(copy), window, verb, hash)
-        case .member(let node, let isToHolder):
-            let forwarded = ForwardedKey(
-                key: key, isLast: isLast, isOnly: isOnly, isToHolder: isToHolder,
-                exptime: Int32(truncatingIfNeeded: exptime), node: Int32(node))
-            appendStep(.forwardKey(forwarded), window, verb, hash)
-            limitReads(window)
-        case .refused(let reason):
-            let withheld = WithheldKey(isLast: isLast, isOnly: isOnly, reason: reason)
-            appendStep(.withheldKey(withheld), window, verb)
-        }
-    }
-
-    private mutating func appendCopy(
-        _ step: BatchEntry.Step, _ window: Int, _ verb: Verb, _ hash: KeyHash
-    ) {
-        let shard = shards.shard(of: hash)
-        probes[shard].prefetchBucket(hash)
-        batch.append(
-            BatchEntry(
-                hash: hash, window: Int32(window), shard: Int16(shard), verb: verb, step: step))
-    }
-
-    /// Counts a forwarded read toward the client's limit on reads in flight.
-    ///
-    /// The batch runs early if it would otherwise exceed that limit.
-    mutating func limitReads(_ window: Int) {
+        batch.append(entry)
+        guard case .member = step.route, verb.mayReturnValue else { return }
         let routed = windows[window].connection.pointee.routed
         batch.noteForwardedRead(of: window) {
             routed.map { router.readRoom(of: $0) } ?? ReplyOrder.firstReads
@@ -104,42 +67,67 @@ extension DataLoop {
 
     // MARK: Executing
 
-    /// Executes a step that involves another node.
+    /// Lets the router serve a routed command or key, and counts the outcome.
     @inline(never)
-    mutating func executeBetweenNodes(
-        _ entry: UnsafeMutablePointer<BatchEntry>, _ connection: ConnectionPointer
+    mutating func dispatch(
+        _ entry: UnsafeMutablePointer<BatchEntry>, _ step: RoutedCommand,
+        _ connection: ConnectionPointer
     ) {
-        switch entry.pointee.step {
-        case .forwardKey(let key): forward(entry, key, connection)
-        case .forward(let command): forward(entry, command, connection)
-        case .requestStart(let request):
-            router.beginRequest(
-                request.identifier, deadline: request.deadline, isUnordered: request.isUnordered,
-                into: &clients.reply)
-            if router.served?.isOverdue == true {
-                batch.withhold(from: entry - batch.entries + 1, .expired)
-            }
-        case .requestEnd(let request):
-            router.endRequest(
-                bytes(request.start, request.byteCount, entry),
-                of: router.queue(of: connection), into: &clients.reply)
-        case .requestRefused(let request):
-            router.refuse(request.identifier, request.reason, into: &clients.reply.bytes)
-        case .withheldKey(let key): withhold(entry, key.reason, isPart: !key.isOnly, connection)
-        case .withheld(let command): withhold(entry, command.reason, isPart: false, connection)
-        default: assertionFailure("\(entry.pointee.step) does not involve another node")
+        let (verb, key, before) = (entry.pointee.verb, step.key.bytes, clients.reply.count)
+        let command = KeyedCommand(form(of: step, entry), key: key, hash: entry.pointee.hash)
+        let isNearRead = sharesMemory && command.isAnsweredByCopy
+        let region = isNearRead ? clients.provideRegion(for: connection) : nil
+        let fillMilliseconds = hasFillRules ? fillMilliseconds(of: step, entry) : nil
+        let outcome = router.dispatch(
+            command, step.route, of: &connection.pointee.routing, in: shards,
+            line: step.form == .onlyKey && verb == .get ? step.key.line : nil, region: region,
+            fillMilliseconds: fillMilliseconds, reply: &clients.reply)
+        var isAnswered = false
+        switch outcome {
+        case .cut: return clients.closeCutConnections(&router)
+        case .refused: break
+        case .forwarded, .awaitsFill:
+            countClientKey(of: entry)
+            counters.add(.forwardedKeys, 1)
+        case .answered(let result, _):
+            isAnswered = true
+            if sampling.detector.countDown() { takeSample(entry, key, result, replyStart: before) }
+            countClientKey(of: entry)
+            counters.add(.copyReads, 1)
+            counters.add(.savedBytes, key.count + max(0, clients.reply.count - before))
+        }
+        guard step.form != .innerKey else { return }
+        if step.form == .lastKey || step.form == .onlyKey && isAnswered { endRetrieval() }
+        noteExecuted(verb)
+    }
+
+    @inline(__always)
+    private func form(of step: RoutedCommand, _ entry: UnsafeMutablePointer<BatchEntry>)
+        -> KeyedCommand.Form
+    {
+        switch step.form {
+        case .innerKey, .lastKey, .onlyKey:
+            .retrieval(
+                entry.pointee.verb, exptime: Int32(bitPattern: step.argument),
+                isPart: step.form != .onlyKey)
+        case .text: .text(received(entry, step.command, step.argument))
+        case .binary:
+            .binary(received(entry, step.command, step.argument), batch.heads + Int(step.command))
         }
     }
 
-    /// Forwards a command to a member and reserves its slot in the connection's reply order.
-    @inline(__always)
-    mutating func forward(
-        _ command: PeerCommand, _ text: UnsafeRawBufferPointer, to member: Int,
-        for connection: ConnectionPointer
-    ) {
-        router.forward(
-            command, text, to: member, of: router.queue(of: connection),
-            behind: &clients.reply)
+    /// Returns the time for which a read waits for a fill, or nil if no rule covers its key.
+    @inline(never)
+    private func fillMilliseconds(of step: RoutedCommand, _ entry: UnsafeMutablePointer<BatchEntry>)
+        -> UInt32?
+    {
+        let (rules, verb) = (shared.configuration.fillRules, entry.pointee.verb)
+        guard let rule = rules.rule(for: step.key.bytes) else { return nil }
+        let mayWait =
+            step.form == .binary
+            ? rules.apply(to: batch.heads[Int(step.command)], step.key.bytes)
+            : step.form == .onlyKey && (verb == .get || verb == .gets)
+        return mayWait && isLast(entry) ? rule.waitMilliseconds : 0
     }
 
     /// Forwards the retrieval keys that were gathered for other nodes.
@@ -148,105 +136,5 @@ extension DataLoop {
     @inline(__always)
     mutating func sendGathered() {
         if router.isGathering { router.sendGathered(behind: &clients.reply) }
-    }
-
-    private mutating func forward(
-        _ entry: UnsafeMutablePointer<BatchEntry>, _ key: ForwardedKey,
-        _ connection: ConnectionPointer
-    ) {
-        let (verb, hash, node) = (entry.pointee.verb, entry.pointee.hash, Int(key.node))
-        if sharesMemory, verb == .get || verb == .gets {
-            let read = KeyedCommand(
-                .retrieval(verb, exptime: 0, isPart: !key.isOnly), key: key.key.bytes, hash: hash)
-            if answerFromRegion(entry, read, to: node, isToHolder: key.isToHolder, connection) {
-                return skip(entry, isLast: key.isLast)
-            }
-        }
-        countForward(of: entry)
-        guard key.isOnly else {
-            router.gather(
-                key.key.bytes, hash, verb, exptime: key.exptime, for: node,
-                of: router.queue(of: connection), behind: &clients.reply)
-            return skip(entry, isLast: key.isLast)
-        }
-        noteExecuted(verb)
-        if hasFillRules, verb == .get || verb == .gets, waitAfterMiss(entry) { return }
-        var command = PeerCommand(verb, hash, ForwardFailure(verb, isPart: false))
-        command.isToHolder = key.isToHolder
-        if verb == .get, let line = key.key.line {
-            return forward(command, line, to: node, for: connection)
-        }
-        batch.loneKey.removeAll()
-        batch.loneKey.add(key.key.bytes, hash, verb, exptime: key.exptime)
-        batch.loneKey.end()
-        forward(command, batch.loneKey.bytes, to: node, for: connection)
-    }
-
-    private mutating func forward(
-        _ entry: UnsafeMutablePointer<BatchEntry>, _ forwarded: ForwardedCommand,
-        _ connection: ConnectionPointer
-    ) {
-        let text = bytes(forwarded.start, forwarded.byteCount, entry)
-        let command = batch.commands + Int(forwarded.command)
-        noteExecuted(entry.pointee.verb)
-        if sharesMemory, answerFromRegion(entry, forwarded, connection) { return }
-        countForward(of: entry)
-        if command.pointee.meta.waitMilliseconds > 0,
-            router.awaitFill(
-                command.pointee, Array(text), lostFrom: nil,
-                of: router.queue(of: connection), behind: &clients.reply)
-        {
-            return
-        }
-        var sent = peerCommand(of: entry, isPart: false)
-        sent.isToHolder = forwarded.isToHolder
-        forward(sent, text, to: Int(forwarded.node), for: connection)
-    }
-
-    /// Rejects a command or retrieval key that this node must not execute.
-    private mutating func withhold(
-        _ entry: UnsafeMutablePointer<BatchEntry>, _ reason: ServeGate.Refusal, isPart: Bool,
-        _ connection: ConnectionPointer
-    ) {
-        if connection.pointee.isPeer {
-            router.refuseCommand(reason, isPart: isPart)
-        } else {
-            let command = peerCommand(of: entry, isPart: isPart)
-            guard
-                router.refuse(
-                    command, of: &connection.pointee.routing, behind: &clients.reply)
-            else { return clients.closeCutConnections(&router) }
-        }
-        guard isPart, case .withheldKey(let key) = entry.pointee.step else {
-            return noteExecuted(entry.pointee.verb)
-        }
-        skip(entry, isLast: key.isLast)
-    }
-
-    /// Moves past a retrieval key without writing a hit, ending the reply after the last key.
-    mutating func skip(_ entry: UnsafeMutablePointer<BatchEntry>, isLast: Bool) {
-        guard isLast else { return }
-        endRetrieval()
-        noteExecuted(entry.pointee.verb)
-    }
-
-    /// Returns the router's description of a batch entry, which may be a command or a retrieval
-    /// key.
-    private func peerCommand(of entry: UnsafeMutablePointer<BatchEntry>, isPart: Bool)
-        -> PeerCommand
-    {
-        let (verb, hash) = (entry.pointee.verb, entry.pointee.hash)
-        guard let command = entry.pointee.command else {
-            return PeerCommand(verb, hash, ForwardFailure(verb, isPart: isPart))
-        }
-        let window = windows[Int(entry.pointee.window)]
-        return PeerCommand(batch.commands[command], hash, in: window.bytes.bytes)
-    }
-
-    private func bytes(
-        _ start: UInt32, _ count: UInt32, _ entry: UnsafeMutablePointer<BatchEntry>
-    ) -> UnsafeRawBufferPointer {
-        UnsafeRawBufferPointer(
-            start: windows[Int(entry.pointee.window)].base + Int(start), count: Int(count))
     }
 }

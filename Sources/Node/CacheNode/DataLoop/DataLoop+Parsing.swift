@@ -159,7 +159,7 @@ extension DataLoop {
             && router.mustWaitForFlush(
                 command, in: windows[window].bytes, of: &connection.pointee.routing)
         {
-            connection.state.pause(for: .flush)
+            connection.state.pause()
             return
         }
         if !ends && !wasContinuing {
@@ -218,9 +218,11 @@ extension DataLoop {
                     connection.state.continueRetrieval(LongRetrieval(verb: verb, exptime: exptime))
                     return runBatch()
                 }
-                appendKey(
-                    route, window, verb, KeyBytes(start, count), hash, exptime: exptime,
-                    isLast: isLast, isOnly: isOnly)
+                let step = RoutedCommand(
+                    key: KeyBytes(start, count),
+                    form: isOnly ? .onlyKey : isLast ? .lastKey : .innerKey, command: 0,
+                    argument: UInt32(truncatingIfNeeded: exptime), route: route)
+                append(step, window, verb, hash)
                 continue
             }
             let shard = shards.shard(of: hash)
@@ -284,9 +286,8 @@ extension DataLoop {
         let place = router.place(
             batch.commands + slot, key, hash, of: &windows[window].connection.pointee.routing)
         guard case .here(let notBefore) = place else {
-            let line = windows[window].parsed..<windows[window].parsed &+ bytes
-            guard let route = route(slot, key, hash, place, window, line) else { return }
-            return appendCommand(route, window, slot, keyBytes, hash, bytes: bytes)
+            let verb = batch.commands[slot].verb
+            return appendRouted(.text, window, slot, verb, keyBytes, hash, place, bytes: bytes)
         }
         let shard = shards.shard(of: hash)
         probes[shard].prefetchBucket(hash)

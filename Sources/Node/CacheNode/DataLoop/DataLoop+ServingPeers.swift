@@ -165,6 +165,30 @@ extension DataLoop {
         appendStep(.requestEnd(end), window, .get)
     }
 
+    /// Executes a step that begins, ends or refuses a peer's request.
+    @inline(never)
+    mutating func executeFraming(
+        _ entry: UnsafeMutablePointer<BatchEntry>, _ connection: ConnectionPointer
+    ) {
+        switch entry.pointee.step {
+        case .requestStart(let request):
+            router.beginRequest(
+                request.identifier, deadline: request.deadline, isUnordered: request.isUnordered,
+                into: &clients.reply)
+            if router.served?.isOverdue == true {
+                batch.skipRequest(from: entry - batch.entries + 1)
+            }
+        case .requestEnd(let request):
+            let start = windows[Int(entry.pointee.window)].base + Int(request.start)
+            router.endRequest(
+                UnsafeRawBufferPointer(start: start, count: Int(request.byteCount)),
+                of: router.queue(of: connection), into: &clients.reply)
+        case .requestRefused(let request):
+            router.refuse(request.identifier, request.reason, into: &clients.reply.bytes)
+        default: assertionFailure("\(entry.pointee.step) is not part of a request's frame")
+        }
+    }
+
     // MARK: Refusing
 
     /// Sends a peer the reason for rejecting it and closes the link.

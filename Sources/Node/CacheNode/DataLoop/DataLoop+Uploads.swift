@@ -82,7 +82,7 @@ extension DataLoop {
                 guard let start = $0.baseAddress else { return }
                 connection.pointee.input.append(start, count: $0.count)
             }
-            connection.state.pause(for: .flush)
+            connection.state.pause()
         }
         clients.closeCutConnections(&router)
         traffic.carryOut(&clients, &router)

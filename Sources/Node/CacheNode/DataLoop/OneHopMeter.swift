@@ -53,11 +53,10 @@ extension DataLoop {
         }
     }
 
-    /// Counts a key that is sent to another node.
+    /// Counts a client's key that this node does not own.
     @inline(__always)
-    func countForward(of entry: UnsafeMutablePointer<BatchEntry>) {
+    func countClientKey(of entry: UnsafeMutablePointer<BatchEntry>) {
         // A read that looked for a copy first is among the batch's lookups.
         if entry.pointee.shard < 0 { counters.add(.clientKeys, 1) }
-        counters.add(.forwardedKeys, 1)
     }
 }

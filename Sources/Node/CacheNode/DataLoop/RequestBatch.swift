@@ -20,8 +20,6 @@ struct RequestBatch: ~Copyable {
     /// The header fields that each binary request's response needs, indexed like ``commands``.
     let heads: UnsafeMutablePointer<BinaryHead>
     private let decodedKeys: UnsafeMutableRawPointer
-    /// A scratch buffer for the command line that forwards a single key.
-    var loneKey = RetrievalText()
     var count = 0
     var commandCount = 0
     /// True if an entry carries a value.
@@ -55,8 +53,6 @@ struct RequestBatch: ~Copyable {
     /// The input window of the latest forwarded read, and that client's cached limit on such reads.
     private var roomyWindow: Int?
     private var readRoom = 0
-    /// One bit for each of the first 64 nodes, set once its link is found not to be backlogged.
-    private var calmMembers: UInt64 = 0
 
     var isFull: Bool { count >= room }
 
@@ -66,16 +62,6 @@ struct RequestBatch: ~Copyable {
         if roomyWindow != window { (roomyWindow, self.readRoom) = (window, readRoom()) }
         forwardedReads &+= 1
         if forwardedReads >= self.readRoom { room = count }
-    }
-
-    /// Returns true if the link to a node is backlogged; a false result is cached for this batch.
-    @inline(__always)
-    mutating func isBusy(_ member: Int, _ isBusy: () -> Bool) -> Bool {
-        let bit = member < 64 ? 1 &<< UInt64(truncatingIfNeeded: member) : 0
-        if calmMembers & bit != 0 { return false }
-        if isBusy() { return true }
-        calmMembers |= bit
-        return false
     }
 
     /// Returns the buffer for the decoded key of command `command`.
@@ -89,11 +75,11 @@ struct RequestBatch: ~Copyable {
         count &+= 1
     }
 
-    /// Marks the rest of a peer's request as refused, starting at entry `first`.
-    func withhold(from first: Int, _ reason: ServeGate.Refusal) {
+    /// Marks the rest of a peer's request as overdue, starting at entry `first`.
+    func skipRequest(from first: Int) {
         for position in first..<count {
             if case .requestEnd = entries[position].step { return }
-            entries[position].step = .withheld(WithheldCommand(command: 0, reason: reason))
+            entries[position].step = .overdue
             entries[position].shard = BatchEntry.noShard
         }
     }
@@ -104,7 +90,6 @@ struct RequestBatch: ~Copyable {
         hasValues = false
         forwardedReads = 0
         roomyWindow = nil
-        calmMembers = 0
         room = Self.limit
     }
 }

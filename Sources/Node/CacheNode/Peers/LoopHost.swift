@@ -19,8 +19,6 @@ final class LoopHost: RouterHost {
     private let shards: ShardAccess
     private let parser: RequestParser
     let loop: Int
-    /// Publishes and invalidates hot-key copies in shared memory.
-    var mirror = RegionMirror<SharedRegion>()
 
     init(_ shared: NodeShared, loop: Int, _ parser: RequestParser) {
         (self.shared, self.loop, self.parser) = (shared, loop, parser)
@@ -114,8 +112,8 @@ final class LoopHost: RouterHost {
             )
         case .itemsRenewed(let epoch): clustered.cluster.post(.itemsRenewed(epoch: epoch))
         case .sentHandOffBytes(let count): shared.counters[loop].add(.handOffBytes, count)
-        case .copyStored, .copyEnded:
-            if let regions = shared.regions { mirror.follow(news, in: regions.all, of: self) }
+        case .copyEnded(let hash):
+            if let regions = shared.regions { RegionMirror.endCopies(of: hash, in: regions.all) }
         case .admitted:
             let cluster = clustered.cluster
             shared.shards.pool.recordOwner(
@@ -125,13 +123,5 @@ final class LoopHost: RouterHost {
         case .copiesRecalled: clustered.cluster.post(.copiesRecalled)
         case .flushedCopies: clustered.cluster.hasFlushedCopies.store(true, ordering: .releasing)
         }
-    }
-
-    /// Publishes this node's copy of a hot key in shared memory, for local clients to read.
-    @inline(never)
-    func show(
-        _ key: UnsafeRawBufferPointer, _ hash: KeyHash, in region: SharedRegion, at time: Instant
-    ) {
-        RegionMirror.publish(key.bytes, hash, in: region, of: self, at: time)
     }
 }

@@ -114,7 +114,7 @@ extension PeerTraffic {
         _ router: inout ClusterRouter
     ) {
         let wasOpen = link.state == .open
-        let isHeld = RouterRestart.isHeld(link: link.slot, router)
+        let isHeld = router.isHeld(link: link.slot)
         let shouldLog = link.reset(reason, isExpected: isHeld, at: clients.now.instant)
         router.linkClosed(link.slot)
         carryOut(&clients, &router)

@@ -20,8 +20,6 @@ struct PeerTraffic: ~Copyable {
     let number: Int
     /// The parser for commands from other nodes.
     let parser: RequestParser
-    /// The node's read leases; nil on a standalone node.
-    let leases: LeaseCells?
     private let caller: PeerCaller?
     /// The links, indexed by the numbers that the router and epoll use.
     private(set) var links: [PeerLink?] = []
@@ -40,7 +38,6 @@ struct PeerTraffic: ~Copyable {
         shards = clients.shards
         number = clients.number
         self.parser = parser
-        leases = shared.coherence?.leases.cells
         allowsWildcardDeletes = shared.configuration.deletesPrefixes
         caller = shared.cluster?.caller(clients.epoll, for: .data, clients.encryption.workspace)
     }
@@ -103,7 +100,7 @@ struct PeerTraffic: ~Copyable {
         _ effect: RouterEffect, _ clients: inout LoopClients, _ router: inout ClusterRouter
     ) {
         switch effect {
-        case .pause(let number, let reason): router.connection(number)?.state.pause(for: reason)
+        case .pause(let number): router.connection(number)?.state.pause()
         case .resume(let number):
             guard let connection = router.connection(number), connection.state.isPaused else {
                 return

@@ -142,7 +142,7 @@ struct LoopRestart {
         _ connection: ConnectionPointer, _ clients: inout LoopClients,
         _ router: inout ClusterRouter
     ) {
-        if connection.state.isPaused(for: .fill), let queue = connection.pointee.routed {
+        if let queue = connection.pointee.routed, router.isPaused(queue, for: .fill) {
             router.endWait(of: queue)
         }
         guard let stream = connection.state.stream?.pointee else { return }

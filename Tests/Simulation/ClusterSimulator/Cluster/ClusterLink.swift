@@ -156,6 +156,8 @@ final class ClusterConnection {
     /// True while the connection is paused; `waiting` holds the commands received meanwhile.
     var isPaused = false
     var waiting: [ClusterOperation] = []
+    /// The time until which the client reads no replies.
+    var readsAt: Int64?
     /// True if the client uses the binary protocol.
     var isBinary = false
     /// The value that is being received into storage.

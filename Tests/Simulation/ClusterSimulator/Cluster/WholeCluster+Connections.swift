@@ -22,7 +22,7 @@ extension WholeCluster {
         }
         // The end of an upload may have been received in the turn in which the pause began.
         let isReceived =
-            connection.isInLine
+            connection.isInLine && connection.waiting.isEmpty
             || connection.isUploading && connection.waiting.isEmpty && delays.chance(permille: 500)
         guard connection.flush == nil, !connection.isPaused || isReceived else {
             connection.waiting.append(operation)

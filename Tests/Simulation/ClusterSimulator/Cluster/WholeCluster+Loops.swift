@@ -62,6 +62,7 @@ extension WholeCluster {
         guard loop.sleepsUntil <= world.now else {
             return wake(address, after: loop.sleepsUntil - world.now)
         }
+        if loop.turns == 0 { tightenLimits(of: loop) }
         enter(loop, process)
         checkForStall(loop)
         advise(loop)
@@ -79,6 +80,7 @@ extension WholeCluster {
         loop.lease = process.lease
         (loop.work, loop.inbox) = (loop.inbox, [])
         loop.router.beginTurn(at: loop.clocks)
+        resumeSlowReaders(of: loop)
         try judgeOwnership(loop, on: address.machine)
         try reviewFlushes(loop)
         try carryOut(loop)

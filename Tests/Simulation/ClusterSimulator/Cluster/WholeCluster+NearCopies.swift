@@ -39,26 +39,6 @@ extension WholeCluster {
         }
     }
 
-    /// Answers a client's read from its account's region; returns false if it must be forwarded.
-    mutating func readNear(
-        _ operation: ClusterOperation, _ route: KeyRoute?, _ end: ClusterEnd, _ loop: ClusterLoop
-    ) throws(Finding) -> Bool {
-        let (regions, key) = (loop.host.memory.regions, keys[operation.key])
-        guard !regions.isEmpty, operation.sent.command.isAnsweredByCopy,
-            case .member(let member, let isToHolder)? = route, case .client(let connection) = end
-        else { return false }
-        let region = regions[connection.client % regions.count]
-        let result = operation.sent.withCommand(key) { command in
-            var read = NearRead(command, in: region, to: member)
-            read.isToHolder = isToHolder
-            return loop.router.answer(read, of: connection.number, into: &loop.reply)
-        }
-        guard let result else { return false }
-        world.coverage.add(result.outcome == .hit ? .nearReads : .knownMisses)
-        try judgeCopy(region.copy(of: key)?.item, readBy: operation, end, loop)
-        return true
-    }
-
     /// Occasionally evicts a copy from a region, as other copies would.
     mutating func evictNearCopy(_ loop: ClusterLoop) {
         guard !loop.host.memory.regions.isEmpty, delays.chance(permille: 50),

@@ -220,7 +220,7 @@ extension WholeCluster {
         case .restartStageEnded(let stage): try noteEnd(of: stage, loop, process)
         case .admitted:
             process.items.recordOwner(process.control.identity.cluster, bootID: process.bootID)
-        case .handOff, .sentHandOffBytes, .copyStored, .copyEnded, .copiesRecalled: break
+        case .handOff, .sentHandOffBytes, .copyEnded, .copiesRecalled: break
         }
     }
 

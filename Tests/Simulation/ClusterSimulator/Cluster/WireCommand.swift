@@ -75,14 +75,6 @@ struct WireCommand {
         return isPlain ? .plainMetaGet(received) : .text(received)
     }
 
-    /// Returns the router's description of a text command that is forwarded or refused.
-    func forPeer(_ hash: KeyHash, isPart: Bool) -> PeerCommand {
-        guard isRetrieval else {
-            return bytes.withUnsafeBytes { PeerCommand(command, hash, in: $0.bytes) }
-        }
-        return PeerCommand(command.verb, hash, ForwardFailure(command.verb, isPart: isPart))
-    }
-
     /// Returns the command that a node sends to the key's owner for this one.
     func forwarded(_ key: [UInt8]) -> WireCommand {
         if error != nil || head?.refusal != nil {

@@ -43,41 +43,17 @@ extension NearStation {
         defer { _ = router.disconnect(&connection) }
         let isAnswered = wire.withCommand(key) { command in
             let place = router.place(command.key, command.hash, isRead: false, isPeer: false)
-            var route: KeyRoute? = router.route(
-                wire.command, command.key.bytes, command.hash, place, isAlone: false, of: nil)
-            if case .copy(let held) = route { route = readHotCopy(command, held, into: &reply) }
-            guard case .member(let member, _) = route else { return route == nil }
-            if wire.command.isAnsweredByCopy, let region = host.memory.regions.first,
-                router.answer(NearRead(command, in: region, to: member), of: nil, into: &reply)
-                    != nil
-            {
-                return true
-            }
-            let (queue, sent) = (
-                router.queue(of: &connection), wire.forPeer(command.hash, isPart: false)
-            )
-            wire.bytes.withUnsafeBytes {
-                router.forward(sent, $0, to: member, of: queue, behind: &reply)
-            }
-            return false
+            guard
+                let route = router.route(
+                    wire.command, command.key, command.hash, place, isAlone: false,
+                    of: &connection),
+                case .answered = router.dispatch(
+                    command, route, of: &connection, in: host, region: host.memory.regions.first,
+                    reply: &reply)
+            else { return false }
+            return true
         }
         return isAnswered ? Array(reply.bytes.unsafeBytes) : nil
-    }
-
-    /// Reads the shard's copy of a hot key, as a near node does if the owner keeps no directory.
-    private func readHotCopy(
-        _ read: KeyedCommand, _ held: HeldKey, into reply: inout ReplyBuffer
-    ) -> KeyRoute? {
-        let (host, shard, now) = (host, shard, now)
-        guard let region = host.memory.regions.first else { return .refused(.withheld) }
-        let route = router.readCopy(read.key, read.hash, held, of: nil) {
-            read.readCopy(in: &shard.shard, under: host.memory.leases.cells, at: now, reply: &reply)
-        } awaited: {
-            host.mirror.expect(read.hash, in: region)
-        }
-        guard route == nil else { return route }
-        RegionMirror.publish(read.key.bytes, read.hash, in: region, of: host, at: now.instant)
-        return nil
     }
 
     /// Handles a frame that another station has sent over its link.
@@ -119,7 +95,7 @@ extension NearStation {
         let execution = wire.withCommand(key) { command -> Execution? in
             let place = router.place(command.key, command.hash, isRead: false, isPeer: true)
             guard case .here(let notBefore) = place else {
-                router.refuseCommand(.moved, isPart: false)
+                _ = router.dispatch(command, .refused(.moved), of: &peer, in: host, reply: &reply)
                 return nil
             }
             let execution = router.execute(

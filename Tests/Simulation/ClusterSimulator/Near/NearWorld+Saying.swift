@@ -130,13 +130,6 @@ extension NearWorld {
         let name = Self.name(random.below(Self.keyCount))
         let read = WireCommand(text: Array("get ".utf8) + name + [13, 10])
         if node.submit(read, key: name) != nil { world.coverage.add(.nearReads) }
-        if random.chance(permille: 100) {
-            // A loop publishes a copy after it has read it, and may stall in between.
-            let other = Self.name(random.below(Self.keyCount))
-            RegionMirror.publish(
-                other.span.bytes, KeyHash(of: other.span.bytes), in: memory, of: node.host,
-                at: now.instant)
-        }
         try finishTurn(of: NearStation.near)
         if random.chance(permille: 15) { memory.crowdOut() }
         world.schedule(.nodesTurn(bootID: node.bootID), after: 3_000_000)
@@ -156,7 +149,7 @@ extension NearWorld {
         let (news, memory) = (host.news, memory)
         host.memory.regions = [memory]
         postponed.append {
-            for event in news { host.mirror.follow(event, in: [memory], of: host) }
+            for case .copyEnded(let hash) in news { RegionMirror.endCopies(of: hash, in: [memory]) }
             RegionMirror.copyLeases(host.memory.leases, to: memory)
         }
     }
@@ -222,9 +215,6 @@ extension NearWorld {
         switch message.frame.body {
         case .lease(let lease):
             world.coverage.add(lease.grant.nanoseconds > 0 ? .readLeases : .leasesWithheld)
-        case .copy(let copy):
-            world.coverage.add(.fetches)
-            world.coverage.add(copy.item == nil ? .fetchesRefused : .copiesKept)
         case .retained: world.coverage.add(.releasesOvertaken)
         default: break
         }

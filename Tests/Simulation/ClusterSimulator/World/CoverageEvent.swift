@@ -28,6 +28,7 @@ public enum CoverageEvent: Int, CaseIterable, Sendable {
     case prefixFlushes, prefixFlushesDone, flushesForgotten, flushedCopies, tablesQueued
     // Whole nodes: loops and clients.
     case hits, misses, refusals, outcomesUnknown, clientsGaveUp, connectionsHeld, turnsInterrupted
+    case linksAwaited, readWindowsAwaited, slowReads
     case withheld, ownersUnreachable, forwards, forwardsGivenUp, linksDropped
     case refusedBehind, refusedExpired, refusedWithheld, refusedMoved, timeQuestions
     case cutOffs, framesOfSeveralKeys, controlsStarved
@@ -124,6 +125,7 @@ extension CoverageEvent {
         .leases, .leaselessRemovals, .forgotten, .flushes, .flushesDone, .renewals, .votesGivenUp,
         .prefixFlushes, .prefixFlushesDone, .flushesForgotten, .flushedCopies, .tablesQueued,
         .fullDisks, .hits, .misses, .refusals, .outcomesUnknown, .clientsGaveUp, .connectionsHeld,
+        .linksAwaited, .readWindowsAwaited, .slowReads,
         .turnsInterrupted, .withheld, .ownersUnreachable, .forwards, .forwardsGivenUp,
         .linksDropped, .refusedBehind, .refusedExpired, .refusedWithheld, .refusedMoved,
         .timeQuestions, .cutOffs, .splits, .replications, .emptiedDisks, .evictions,

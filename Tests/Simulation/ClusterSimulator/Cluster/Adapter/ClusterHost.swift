@@ -19,8 +19,6 @@ final class ClusterHost: RouterHost {
     /// For the observer: the executed commands, and the owners whose read leases were extended.
     var executions: [ClusterExecution] = []
     var lessors: [NodeID] = []
-    /// The production code that writes a near node's shared memory.
-    var mirror = RegionMirror<NearMemory>()
 
     init(_ memory: ClusterMemory, loop: Int, of loops: Int) {
         (self.memory, self.loop, self.loops) = (memory, loop, loops)
@@ -41,7 +39,7 @@ final class ClusterHost: RouterHost {
     func use(_ body: (inout HandOffProgress) -> Void) { body(&memory.progress) }
 
     func notify(_ news: RouterEvent) {
-        mirror.follow(news, in: memory.regions, of: self)
+        if case .copyEnded(let hash) = news { RegionMirror.endCopies(of: hash, in: memory.regions) }
         self.news.append(news)
     }
 

@@ -31,10 +31,12 @@ extension WholeCluster {
         let isPart = connection.isInLine || operation.keysBehind > 0
         let end = ClusterEnd.client(connection)
         let place = place(operation.sent, operation, isFirst: !connection.isInLine, end, loop)
-        if place == .flushing { return waitForFlush(operation, connection, loop) }
+        if place == .paused { return waitForFlush(operation, connection, loop) }
         try judgeFlushOrder(of: operation, loop)
+        guard let isAnswered = try execute(operation, place, isPart: isPart, end, nil, loop) else {
+            return waitForAdmission(operation, connection, loop)
+        }
         connection.isInLine = operation.keysBehind > 0
-        let isAnswered = try execute(operation, place, isPart: isPart, end, nil, loop)
         guard connection.isOpen, operation.isRetrieval, isPart ? !connection.isInLine : isAnswered
         else { return }
         if loop.router.isGathering { loop.router.sendGathered(behind: &loop.reply) }
@@ -60,7 +62,7 @@ extension WholeCluster {
                     loop.router.mustWaitForFlush($0, in: $1, of: &end.routing)
                 }
             return mustWait
-                ? .flushing
+                ? .paused
                 : loop.router.place(
                     key, hash, isRead: wire.command.isCopyRead, isPeer: end.routing.isPeer)
         }
@@ -115,88 +117,67 @@ extension WholeCluster {
         try judge(frame, answer: Array(loop.reply.bytes.unsafeBytes[start...]), loop)
     }
 
-    /// Executes or routes a command; returns true if it was answered locally.
+    /// Executes or dispatches a command.
+    ///
+    /// - Returns: True if it was answered locally, or nil if it was not admitted.
     private mutating func execute(
         _ operation: ClusterOperation, _ place: KeyPlace, isPart: Bool, _ end: ClusterEnd,
         _ frame: ClusterFrame?, _ loop: ClusterLoop
-    ) throws(Finding) -> Bool {
+    ) throws(Finding) -> Bool? {
         if case .here(let notBefore) = place {
             if let frame { try judgeDeadline(frame, loop) }
             return try execute(operation, notBefore: notBefore, isPart: isPart, end, frame, loop)
         }
-        let (key, hash) = (keys[operation.key], hashes[operation.key])
-        var route: KeyRoute? = loop.router.route(
-            end.wire(of: operation).command, key.span.bytes, hash, place,
-            isAlone: !isPart && loop.isAlone(end), of: end.number)
-        if case .copy(let held) = route { route = try readCopy(operation, held, end, loop) }
-        if try readNear(operation, route, end, loop) { return true }
-        switch (route, end) {
-        case (.member(let member, let isToHolder), .client(let connection)):
-            forward(operation, to: member, isToHolder: isToHolder, isPart: isPart, connection, loop)
-        case (.refused(let reason), .peer):
-            world.coverage.add(reason == .moved ? .refusedMoved : .refusedWithheld)
-            loop.router.refuseCommand(reason, isPart: isPart)
-        case (.refused, .client(let connection)):
-            try refuse(operation, isPart: isPart, connection, loop)
-        case (nil, _): return true
+        let (wire, isAlone) = (end.wire(of: operation), !isPart && loop.isAlone(end))
+        let route = keys[operation.key].withUnsafeBytes {
+            loop.router.route(
+                wire.command, $0, hashes[operation.key], place, isAlone: isAlone, of: &end.routing)
+        }
+        guard let route else { return nil }
+        return try dispatch(operation, route, isPart: isPart, end, loop)
+    }
+
+    private mutating func dispatch(
+        _ operation: ClusterOperation, _ route: KeyRoute, isPart: Bool, _ end: ClusterEnd,
+        _ loop: ClusterLoop
+    ) throws(Finding) -> Bool {
+        let (key, regions) = (keys[operation.key], loop.host.memory.regions)
+        let (slot, shard) = (loop.router.nextReply(of: end.number), hashes[operation.key])
+        var (seen, region): (StoredValue?, NearMemory?) = (nil, nil)
+        if case .copy = route {
+            seen = loop.shard(of: shard).peek(key, notBefore: .lowest, at: loop.clocks)
+        }
+        if case .client(let connection) = end, !regions.isEmpty {
+            region = regions[connection.client % regions.count]
+        }
+        let outcome = end.wire(of: operation).withCommand(key, isPart: isPart) {
+            loop.router.dispatch(
+                $0, route, of: &end.routing, in: loop.host, region: region, reply: &loop.reply)
+        }
+        switch (outcome, end) {
+        case (.answered(let result, let isFromRegion), _):
+            if isFromRegion {
+                world.coverage.add(result.outcome == .hit ? .nearReads : .knownMisses)
+                seen = region?.copy(of: key)?.item
+            }
+            try judgeCopy(seen, readBy: operation, end, loop)
+            return true
+        case (.forwarded, .client(let connection)) where isPart:
+            // The router sends the keys gathered so far if a `gat` has two for one owner.
+            if connection.nextReply(loop) > slot { connection.noteGathered(loop) }
+            connection.gathered.append(operation)
+        case (.forwarded, .client(let connection)), (.awaitsFill, .client(let connection)):
+            if outcome == .awaitsFill { world.coverage.add(.fillsAwaited) }
+            connection.note([operation], loop)
+        case (.refused, .peer):
+            let isWithheld = route == .refused(.withheld) || route == .refused(.unsettled)
+            world.coverage.add(isWithheld ? .refusedWithheld : .refusedMoved)
+        case (.refused, .client), (.cut, .client):
+            world.coverage.add(.withheld)
+            try closeCutConnections(loop)
         default: throw Finding("a request is forwarded once", operation.brief)
         }
         return false
-    }
-
-    private mutating func forward(
-        _ operation: ClusterOperation, to member: Int, isToHolder: Bool, isPart: Bool,
-        _ connection: ClusterConnection, _ loop: ClusterLoop
-    ) {
-        let (key, hash, sent) = (keys[operation.key], hashes[operation.key], operation.sent)
-        let (number, slot) = (connection.number, connection.nextReply(loop))
-        guard !isPart else {
-            key.withUnsafeBytes {
-                loop.router.gather(
-                    $0, hash, sent.command.verb, exptime: Int32(sent.command.exptime), for: member,
-                    of: number, behind: &loop.reply)
-            }
-            // The router sends the keys gathered so far if a `gat` has two for one owner.
-            if connection.nextReply(loop) > slot { connection.noteGathered(loop) }
-            return connection.gathered.append(operation)
-        }
-        defer { connection.note([operation], loop) }
-        if operation.isBinary {
-            return sent.withCommand(key) {
-                loop.router.forward(
-                    binary: $0, to: member, isToHolder: isToHolder, of: &connection.routing,
-                    behind: &loop.reply)
-            }
-        }
-        if sent.command.meta.waitMilliseconds > 0,
-            loop.router.awaitFill(
-                sent.command, sent.bytes, lostFrom: nil, of: number, behind: &loop.reply)
-        {
-            return world.coverage.add(.fillsAwaited)
-        }
-        var command = sent.forPeer(hash, isPart: false)
-        command.isToHolder = isToHolder
-        sent.bytes.withUnsafeBytes {
-            loop.router.forward(command, $0, to: member, of: number, behind: &loop.reply)
-        }
-    }
-
-    private mutating func refuse(
-        _ operation: ClusterOperation, isPart: Bool, _ connection: ClusterConnection,
-        _ loop: ClusterLoop
-    ) throws(Finding) {
-        world.coverage.add(.withheld)
-        if operation.isBinary {
-            return operation.sent.withCommand(keys[operation.key]) {
-                loop.router.forward(
-                    binary: $0, to: nil, isToHolder: false, of: &connection.routing,
-                    behind: &loop.reply)
-            }
-        }
-        let command = operation.sent.forPeer(hashes[operation.key], isPart: isPart)
-        if !loop.router.refuse(command, of: &connection.routing, behind: &loop.reply) {
-            try closeCutConnections(loop)
-        }
     }
 
     /// Executes a command on a key that this node owns, unless the command must wait.
@@ -234,22 +215,5 @@ extension WholeCluster {
             if !goesOn { try closeCutConnections(loop) }
         }
         return false
-    }
-
-    private mutating func readCopy(
-        _ operation: ClusterOperation, _ held: HeldKey, _ end: ClusterEnd, _ loop: ClusterLoop
-    ) throws(Finding) -> KeyRoute? {
-        let (key, hash) = (keys[operation.key], hashes[operation.key])
-        let (shard, now) = (loop.shard(of: hash), loop.clocks)
-        let seen = shard.peek(key, notBefore: .lowest, at: now)
-        let route = end.wire(of: operation).withCommand(key) { read in
-            loop.router.readCopy(read.key, hash, held, of: end.number) {
-                read.readCopy(
-                    in: &shard.shard, under: loop.host.memory.leases.cells, at: now,
-                    reply: &loop.reply)
-            }
-        }
-        if route == nil { try judgeCopy(seen, readBy: operation, end, loop) }
-        return route
     }
 }

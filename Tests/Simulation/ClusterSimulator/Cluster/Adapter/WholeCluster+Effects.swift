@@ -27,7 +27,7 @@ extension WholeCluster {
         try takeNews(of: loop)
         while let effect = loop.router.nextEffect() {
             switch effect {
-            case .pause(let number, _): pause(number, loop)
+            case .pause(let number): pause(number, loop)
             case .resume(let number): resume(number, loop)
             case .reply(let number): try sendReplies(number, loop)
             case .finished(let request):
@@ -49,6 +49,7 @@ extension WholeCluster {
     ) throws(Finding) {
         var output = ByteWriter(capacity: 256)
         var progress = loop.router.progress(of: number)
+        if !progress.mustClose, isReadLater(number, loop) { return }
         while progress.hasReplies {
             progress = loop.router.takeReplies(of: number, into: &output)
         }
@@ -58,7 +59,6 @@ extension WholeCluster {
             try close(connection, loop, isCut: true)
             return closed(connection)
         }
-        if loop.router.mayResume(number) { resume(number, loop) }
     }
 
     /// Writes replies to a connection's socket.

@@ -1,0 +1,159 @@
+// Serves a command whose key this node does not serve now, for every protocol. Event loops and the
+// simulator call this same function:
+//
+//     this node's copy ─▶ shared memory ─▶ wait for a fill ─▶ forward, or refuse
+
+public import DataPlane
+internal import MemcacheProtocol
+internal import Placement
+internal import Primitives
+
+/// The outcome of dispatching a command.
+public enum Dispatch: Equatable, Sendable {
+    /// A copy has answered the read; the reply lacks the `END` of a retrieval.
+    case answered(CommandResult, isFromRegion: Bool)
+    /// The command was forwarded, or gathered with the other keys of its line.
+    case forwarded
+    /// The read went to the key's owner, and waits if another client is filling the key.
+    case awaitsFill
+    /// No node can serve the key now, and the reply says so.
+    case refused
+    /// The command was refused and has no reply that could say so, so its connection was cut.
+    case cut
+}
+
+extension ClusterRouter {
+    /// Serves a command by the route that ``route(_:_:_:_:isAlone:of:)`` chose.
+    ///
+    /// - Parameters:
+    ///   - command: The command.
+    ///   - route: Its route.
+    ///   - connection: The connection that sent it.
+    ///   - shards: The node's shards, none of which the caller has locked.
+    ///   - line: The whole line of a retrieval, if it can be forwarded as it is.
+    ///   - region: The shared memory of the client's account, on a near node.
+    ///   - fillMilliseconds: The time for which a plain read waits for a fill. It is nil if no rule
+    ///     covers the key, and 0 if one does but this read must not wait.
+    ///   - reply: The replies built so far for the connection.
+    /// - Returns: The outcome.
+    @inlinable @_transparent
+    public mutating func dispatch(
+        _ command: KeyedCommand, _ route: KeyRoute, of connection: inout RoutedConnection,
+        in shards: some ShardSet, line: UnsafeRawBufferPointer? = nil,
+        region: (any MirroredRegion)? = nil, fillMilliseconds: UInt32? = nil,
+        reply: inout ReplyBuffer
+    ) -> Dispatch {
+        routed.removeAll()
+        if case .copy(let held) = route, mayReadCopy(command.hash, of: connection.queue) {
+            if let leases, case let now = now,
+                shards.use(
+                    shards.shard(of: command.hash),
+                    { command.readCopy(in: &$0, under: leases, at: now, reply: &reply) })
+            {
+                if region != nil { reviewSize(of: command) }
+                return .answered(CommandResult(.hit), isFromRegion: false)
+            }
+            fetchCopy(for: command, held)
+        }
+        return passOn(command, route, &connection, line, region, fillMilliseconds, &reply)
+    }
+
+    @usableFromInline
+    mutating func reviewSize(of read: KeyedCommand) { copies.reviewSize(of: read, at: now.instant) }
+
+    @usableFromInline
+    mutating func fetchCopy(for read: KeyedCommand, _ held: HeldKey) {
+        copies.fetch(read.key, read.hash, held, &forwarder)
+    }
+
+    /// Serves a command that no shard of this node has answered.
+    @usableFromInline
+    mutating func passOn(
+        _ command: KeyedCommand, _ route: KeyRoute, _ connection: inout RoutedConnection,
+        _ line: UnsafeRawBufferPointer?, _ region: (any MirroredRegion)?,
+        _ fillMilliseconds: UInt32?, _ reply: inout ReplyBuffer
+    ) -> Dispatch {
+        let (member, isToHolder): (Int, Bool)
+        switch route {
+        case .refused(let reason): return refuse(command, reason, &connection, &reply)
+        case .member(let index, let isHolder): (member, isToHolder) = (index, isHolder)
+        case .copy(let held):
+            // A peer's request must not be forwarded again, so the peer has to ask the owner.
+            guard !connection.isPeer else { return refuse(command, .moved, &connection, &reply) }
+            forwarder.reads.addRead()
+            (member, isToHolder) = (Int(held.owner), false)
+        }
+        if let region, command.isAnsweredByCopy {
+            let read = NearRead(
+                command: command, region: region, member: member, isToHolder: isToHolder,
+                waitsAfterMiss: fillMilliseconds != nil)
+            let result = copies.answer(read, of: connection.queue, forwarder, into: &reply.bytes)
+            if let result { return .answered(result, isFromRegion: true) }
+        }
+        let queue = queue(of: &connection)
+        if let fillMilliseconds, fillMilliseconds > 0,
+            awaitFill(command, milliseconds: fillMilliseconds, of: queue, behind: &reply)
+        {
+            return .awaitsFill
+        }
+        if command.waitsForFill,
+            awaitFill(command.parsed, command.text, lostFrom: nil, of: queue, behind: &reply)
+        {
+            return .awaitsFill
+        }
+        forward(command, line, to: member, isToHolder: isToHolder, of: queue, behind: &reply)
+        return .forwarded
+    }
+
+    /// Forwards a command as text, or gathers it if it is one of several keys.
+    @inline(__always)
+    private mutating func forward(
+        _ command: KeyedCommand, _ line: UnsafeRawBufferPointer?, to member: Int, isToHolder: Bool,
+        of connection: ConnectionNumber, behind reply: inout ReplyBuffer
+    ) {
+        let (key, hash) = (command.key, command.hash)
+        switch command.form {
+        case .retrieval(let verb, let exptime, isPart: true):
+            gather(key, hash, verb, exptime: exptime, for: member, of: connection, behind: &reply)
+        case .retrieval(let verb, let exptime, isPart: false):
+            var sent = PeerCommand(verb, hash, ForwardFailure(verb, isPart: false))
+            sent.isToHolder = isToHolder
+            let text = line ?? loneKey.line(of: key, hash, verb, exptime: exptime)
+            forward(sent, text, to: member, of: connection, behind: &reply)
+        case .text(let received), .plainMetaGet(let received):
+            let input = received.input
+            var sent = PeerCommand(received.command.pointee, hash, in: input.bytes)
+            sent.isToHolder = isToHolder
+            forward(sent, received.text, to: member, of: connection, behind: &reply)
+        case .binary(let received, let head):
+            let (verb, isText) = (received.command.pointee.verb, Command.isText(key.bytes))
+            let text = command.translated(received)
+            defer { withExtendedLifetime(text) {} }
+            awaitResponse(head.pointee, key, of: connection, behind: &reply)
+            // Only a plain `gets` may share a frame with other reads.
+            var sent = PeerCommand(
+                head.pointee.opcode.verb ?? verb, hash,
+                verb == .gets && !isText ? .metaMiss : ForwardFailure(received.command.pointee))
+            sent.isToHolder = isToHolder
+            sent.mayFill = received.command.pointee.becomesMetaGet(isText: isText)
+            forward(sent, text.unsafeBytes, to: member, of: connection, behind: &reply)
+        }
+    }
+
+    @inline(never)
+    private mutating func refuse(
+        _ command: KeyedCommand, _ reason: ServeGate.Refusal, _ connection: inout RoutedConnection,
+        _ reply: inout ReplyBuffer
+    ) -> Dispatch {
+        if connection.isPeer {
+            // In a multi-key read, the refused key is a miss and the others are still answered.
+            if !command.isPart { served?.refusal = reason }
+        } else if let head = command.head {
+            let isChange = command.described.failure.isOfChange
+            head.appendWithheld(command.key.bytes, isChange: isChange, to: &reply.bytes)
+        } else if !refuse(command.described, of: &connection, behind: &reply) {
+            return .cut
+        }
+        return .refused
+    }
+}

@@ -1,0 +1,127 @@
+// Chooses and admits the route of a command whose key this node does not serve now.
+//
+// An event loop routes a batch of commands before it dispatches any. A command that is not admitted
+// stays unread in its connection, so it uses no memory and its timeout has not started.
+
+public import MemcacheProtocol
+internal import DataPlane
+internal import Placement
+public import Primitives
+
+/// The router's notes about the commands that were routed and not yet dispatched.
+@usableFromInline
+struct RoutedCommands {
+    /// One bit for each of the first 64 members, set once its link is found not to be backlogged.
+    @usableFromInline var calmMembers: UInt64 = 0
+    /// The reads that a copy is expected to answer, each of which may yet be forwarded.
+    @usableFromInline var copyReads = 0
+
+    @inlinable
+    mutating func removeAll() { (calmMembers, copyReads) = (0, 0) }
+
+    func isCalm(_ member: Int) -> Bool { member < 64 && calmMembers & 1 &<< UInt64(member) != 0 }
+}
+
+extension ClusterRouter {
+    /// Decides how to serve a command whose key this node does not serve now.
+    ///
+    /// - Parameters:
+    ///   - command: The command.
+    ///   - key: The command's key.
+    ///   - hash: The key's hash.
+    ///   - place: Where the key is served, according to the gate.
+    ///   - isAlone: True if the client has sent no other commands. Pipelined commands always go to
+    ///     the owner, which keeps them in order.
+    ///   - connection: The connection that sent the command.
+    /// - Returns: The route to dispatch the command with, or nil if the connection is paused. The
+    ///   caller must then leave the command in the connection's input.
+    public mutating func route(
+        _ command: borrowing Command, _ key: UnsafeRawBufferPointer, _ hash: KeyHash,
+        _ place: KeyPlace, isAlone: Bool, of connection: inout RoutedConnection
+    ) -> KeyRoute? {
+        if case .paused = place { return nil }
+        let route = chooseRoute(
+            command, key.bytes, hash, place, isAlone: isAlone, of: connection.queue)
+        switch route {
+        case .refused: return route
+        case .member(let member, _):
+            return admit(to: member, isRead: command.verb.mayReturnValue, &connection) ? route : nil
+        case .copy(let held):
+            guard !connection.isPeer else { return route }
+            // Looking for the copy takes a lock, so do that only if a miss could not be forwarded.
+            let (owner, heldBytes) = (Int(held.owner), replies.connections.heldBytes)
+            let mayMiss =
+                isCalm(owner) && forwarder.reads.isFree(beside: routed.copyReads, heldBytes)
+            routed.copyReads &+= 1
+            return mayMiss || hasCopy(key, hash, of: connection.queue)
+                || admit(to: owner, isRead: true, &connection) ? route : nil
+        }
+    }
+
+    /// Returns a command's route, without admitting it.
+    @inline(__always)
+    mutating func chooseRoute(
+        _ command: borrowing Command, _ key: RawSpan, _ hash: KeyHash, _ place: KeyPlace,
+        isAlone: Bool, of connection: ConnectionNumber?
+    ) -> KeyRoute {
+        guard let gate else { return .refused(place.refusal) }
+        if place.isElsewhere, command.isAnsweredByCopy, let held = heldKey(key, hash),
+            routed.isCalm(Int(held.owner)) || !forwarder.links.isHeld(at: Int(held.owner))
+        {
+            return .copy(held)
+        }
+        if case .other(let owner) = place {
+            guard isAlone, !copies.roles.isEmpty, command.isCopyRead,
+                connection.map({ replies.mayAskHolder(hash, of: $0) }) != false
+            else { return .member(owner, isToHolder: false) }
+            let reader = copies.reader(of: key, hash, ownedBy: owner, gate, forwarder)
+            return .member(reader, isToHolder: reader != owner)
+        }
+        // A write waits until this node may serve its key, whereas a read misses at once.
+        guard ForwardFailure(command).isOfChange, !replies.isPeer(connection) else {
+            return .refused(place.refusal)
+        }
+        // A node that is not a member, but owes a delete, stands for itself after the last member.
+        let own = gate.pointee.table.ownIndex ?? gate.pointee.table.topology.members.count
+        if place == .withheld, forwarder.outages.admits(command, at: now.instant) {
+            return .member(own, isToHolder: false)
+        }
+        return place == .unsettled ? .member(own, isToHolder: false) : .refused(place.refusal)
+    }
+
+    /// Pauses a connection and returns false if its link is backlogged or the read window is full.
+    @inline(__always)
+    private mutating func admit(to member: Int, isRead: Bool, _ connection: inout RoutedConnection)
+        -> Bool
+    {
+        guard isCalm(member) else {
+            let number = queue(of: &connection)
+            forwarder.block(number, on: member)
+            return false
+        }
+        return !isRead || admitsRead(of: queue(of: &connection))
+    }
+
+    /// Returns true unless the link to a member is so backlogged that new requests must wait.
+    @inline(__always)
+    private mutating func isCalm(_ member: Int) -> Bool {
+        if routed.isCalm(member) { return true }
+        if forwarder.links.isBusy(at: member) { return false }
+        if member < 64 { routed.calmMembers |= 1 &<< UInt64(member) }
+        return true
+    }
+
+    @inline(never)
+    private func hasCopy(
+        _ key: UnsafeRawBufferPointer, _ hash: KeyHash, of connection: ConnectionNumber?
+    ) -> Bool {
+        guard let leases, mayReadCopy(hash, of: connection) else { return false }
+        return host.use(hash) { $0.hasCopy(key.bytes, hash, under: leases, at: now.instant) }
+    }
+
+    /// Returns true if a read from a copy would not overtake an earlier command of its connection.
+    @inlinable @inline(__always)
+    func mayReadCopy(_ hash: KeyHash, of connection: ConnectionNumber?) -> Bool {
+        connection.map { !replies.mustFollow(hash, of: $0) } ?? true
+    }
+}

@@ -1,0 +1,62 @@
+// The pauses that the router itself begins or ends.
+
+internal import Primitives
+
+extension ClusterRouter {
+    /// The interval between held replies, in nanoseconds.
+    ///
+    /// They are released one at a time, because a client may have many requests in flight.
+    private static let throttleNanoseconds: Int64 = 80_000
+
+    /// Returns true if a connection is paused for this reason.
+    public func isPaused(_ connection: ConnectionNumber, for reason: WaitReason) -> Bool {
+        replies.connections.find(connection)?.pointee.pauses[reason] ?? false
+    }
+
+    /// Ends the pauses that waited for a connection's own replies.
+    @inline(__always)
+    mutating func reviewPauses(of connection: ConnectionNumber) {
+        guard let queue = replies.connections.find(connection), !queue.pointee.pauses.isEmpty else {
+            return
+        }
+        if queue.pointee.endPauses(&forwarder.effects) { fills.reads.forget(connection) }
+    }
+
+    /// Ends the waits that have timed out, so that their commands do not wait again.
+    mutating func endOverdueWaits() {
+        for pause in forwarder.endOverdueWaits() {
+            if pause.reason == .flush { barrier.released.append(pause.connection) }
+            guard pause.reason == .table else { continue }
+            replies.connections.find(pause.connection)?.pointee.hasMissedTable = true
+        }
+    }
+
+    /// Pauses a client briefly, because it changes keys faster than a hand-off can send them.
+    ///
+    /// For a forwarded command this holds the reply instead of pausing the link, which other
+    /// clients share. The simulator calls this at random, because its clients never outrun a
+    /// hand-off.
+    package mutating func slowDown(_ connection: ConnectionNumber) {
+        guard replies.isPeer(connection) else {
+            return forwarder.pause(connection, for: .handOff, on: 0)
+        }
+        served?.isSlowed = true
+    }
+
+    /// Holds the reply to a forwarded write for at least as long as a local client would pause.
+    mutating func throttle(_ frame: [UInt8], of connection: ConnectionNumber) {
+        let now = now.instant
+        let last = forwarder.waits.held.last?.end ?? now
+        let least = now.advanced(by: WaitReason.handOff.timeout ?? .zero)
+        let most = now.advanced(by: WaitReason.throttle.timeout ?? .zero)
+        let turn = last.advanced(by: .nanoseconds(Self.throttleNanoseconds))
+        forwarder.hold(frame, for: connection, until: min(most, max(least, turn)))
+    }
+
+    /// Lowers the limits that pause connections, so that a simulation's few clients reach them.
+    package mutating func tightenLimits(slots: Int, linkRequests: Int) {
+        replies.connections.slotLimit = slots
+        forwarder.links.busyRequests = linkRequests
+        forwarder.reads.limitBytes = 1
+    }
+}

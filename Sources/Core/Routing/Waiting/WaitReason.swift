@@ -1,0 +1,91 @@
+// Every reason for which a command waits. ARCHITECTURE.md has the same list as a table.
+//
+// There are three ways to wait:
+//
+//     pause  a connection, whose next command stays unread     until `unpause`
+//     park   a command, which has a slot in its reply queue    until `wake`
+//     hold   the reply to a command that has run               until a given time
+
+/// The event that a paused connection, a parked command or a held reply waits for.
+public enum WaitReason: UInt8, CaseIterable, Sendable {
+    // MARK: Pauses
+
+    /// The connection's reply queue must drain to half of its limits.
+    case replies
+    /// Half of the reads that the connection may have in flight must be answered.
+    case reads
+    /// All earlier commands must be answered, because the next one could overtake them.
+    case order
+    /// The backlog of the link to the key's owner must halve.
+    case link
+    /// The event loop's ``ReadWindow`` must have room.
+    case window
+    /// This node must get its first routing table, or the newer one that a peer has.
+    case table
+    /// An earlier flush must complete.
+    case flush
+    /// A hand-off must catch up with this client's writes.
+    case handOff
+
+    // MARK: Parked commands
+
+    /// The first attempt to open the link to the key's owner must end.
+    case opening
+    /// The key's owner restarts in place, and its successor must serve.
+    case restart
+    /// The key must have an owner that serves it.
+    case owner
+    /// The write's owner is lost, and the key must be deleted at its next owner.
+    case delete
+    /// Another client must fill the key; the connection is paused, too.
+    case fill
+    /// The copies of the key must be invalidated.
+    case copies
+
+    // MARK: Held replies
+
+    /// A hand-off must catch up with the writes that a peer forwards.
+    case throttle
+
+    /// The longest wait, or nil if what it waits for has a deadline of its own.
+    var timeout: Duration? {
+        switch self {
+        case .replies, .reads, .order, .link, .window, .copies: nil
+        // A table arrives within a heartbeat or two, unless this node is cut off from the leader.
+        case .table: .milliseconds(300)
+        // If the cluster cannot complete a flush in this time, the node resumes normal service.
+        case .flush: .seconds(1)
+        case .handOff: .milliseconds(5)
+        case .opening: .nanoseconds(PendingRequest.timeoutNanoseconds)
+        case .restart, .owner, .delete: .nanoseconds(Outage.limitNanoseconds)
+        case .fill: .milliseconds(ClusterRouter.longestWaitMilliseconds)
+        // This must stay below the sender's timeout.
+        case .throttle: .milliseconds(400)
+        }
+    }
+
+    /// The number and total size of the commands that one event loop may park.
+    ///
+    /// A connection has at most one pause for each reason. Only requests that were in flight become
+    /// held replies or wait for a delete, so the links' limits bound those.
+    var limit: (count: Int, bytes: Int) {
+        switch self {
+        case .opening, .restart: (4_096, 16 << 20)
+        case .owner: (1_024, 4 << 20)
+        case .fill, .copies: (16_384, .max)
+        default: (.max, .max)
+        }
+    }
+}
+
+/// A set of reasons to wait.
+struct WaitReasons {
+    private var bits: UInt16 = 0
+
+    var isEmpty: Bool { bits == 0 }
+
+    subscript(reason: WaitReason) -> Bool {
+        get { bits & 1 &<< reason.rawValue != 0 }
+        set { bits = newValue ? bits | 1 &<< reason.rawValue : bits & ~(1 &<< reason.rawValue) }
+    }
+}

@@ -1,0 +1,157 @@
+// The three ways to wait, and their one timer. `WaitReason` lists the reasons.
+
+internal import Primitives
+
+/// One event loop's paused connections, parked commands and held replies.
+struct Waits {
+    /// A pause that an event outside its connection ends.
+    struct Pause {
+        let connection: ConnectionNumber
+        let reason: WaitReason
+        /// The link, epoch or flush that the connection waits for.
+        let subject: UInt64
+        let end: Instant
+    }
+
+    static let never = Instant(nanoseconds: .max)
+
+    fileprivate(set) var paused: [Pause] = []
+    var parked = ParkedCommands()
+    /// The frames for other nodes, in the order of the times at which they are sent.
+    fileprivate(set) var held: [(connection: ConnectionNumber, frame: [UInt8], end: Instant)] = []
+    /// A time at or before the earliest deadline.
+    fileprivate(set) var nextEnd = Self.never
+
+    /// Forgets the pauses of a connection that has closed.
+    mutating func forgetPauses(of connection: ConnectionNumber) {
+        paused.removeAll { $0.connection == connection }
+    }
+}
+
+extension ReplyQueue {
+    /// Adds a reason to pause the connection.
+    mutating func pause(for reason: WaitReason, _ effects: inout [RouterEffect]) {
+        if pauses.isEmpty { effects.append(.pause(number)) }
+        pauses[reason] = true
+    }
+
+    /// Removes a reason, and returns true if that resumes the connection.
+    @discardableResult
+    mutating func unpause(_ reason: WaitReason, _ effects: inout [RouterEffect]) -> Bool {
+        guard pauses[reason] else { return false }
+        pauses[reason] = false
+        if pauses.isEmpty { effects.append(.resume(number)) }
+        return pauses.isEmpty
+    }
+}
+
+extension Forwarder {
+    // MARK: Pauses
+
+    /// Pauses a connection for a reason that its own replies or the read window will end.
+    mutating func pause(_ queue: UnsafeMutablePointer<ReplyQueue>, for reason: WaitReason) {
+        queue.pointee.pause(for: reason, &effects)
+    }
+
+    /// Pauses a connection until ``unpause(_:where:)`` names its subject, or the reason times out.
+    mutating func pause(_ connection: ConnectionNumber, for reason: WaitReason, on subject: UInt64)
+    {
+        guard let queue = replies.connections.find(connection), !queue.pointee.pauses[reason] else {
+            return
+        }
+        pause(queue, for: reason)
+        let end = reason.timeout.map { now.advanced(by: $0) } ?? Waits.never
+        waits.paused.append(
+            Waits.Pause(connection: connection, reason: reason, subject: subject, end: end))
+        waits.nextEnd = min(waits.nextEnd, end)
+    }
+
+    /// Ends the pauses for a reason whose subjects meet a condition, and returns their connections.
+    @discardableResult
+    mutating func unpause(_ reason: WaitReason, where isOver: (UInt64) -> Bool)
+        -> [ConnectionNumber]
+    {
+        endPauses { $0.reason == reason && isOver($0.subject) }.map(\.connection)
+    }
+
+    private mutating func endPauses(where isOver: (Waits.Pause) -> Bool) -> [Waits.Pause] {
+        let over = waits.paused.filter(isOver)
+        if !over.isEmpty { waits.paused.removeAll(where: isOver) }
+        for pause in over {
+            replies.connections.find(pause.connection)?.pointee.unpause(pause.reason, &effects)
+        }
+        return over
+    }
+
+    // MARK: Parked commands
+
+    /// Parks a command, or returns false if too many are waiting.
+    ///
+    /// A link keeps its commands in order. Any other command pauses its connection, because later
+    /// ones might use its key.
+    mutating func park(_ command: ParkedCommand) -> Bool {
+        guard waits.parked.add(command) else { return false }
+        if command.reason != .delete { waits.nextEnd = min(waits.nextEnd, command.end) }
+        if command.link == nil, let queue = replies.connections.find(command.request.connection) {
+            pause(queue, for: .order)
+        }
+        return true
+    }
+
+    /// Sends the commands that were parked for a link, as if they had just been forwarded.
+    mutating func wake(_ reason: WaitReason, on link: Int) {
+        for var command in waits.parked.take(reason, where: { $0.link == link }) {
+            if reason == .restart { command.request.postponeDeadline(from: now) }
+            command.text.withUnsafeBytes { _ = dispatch(command.request, $0, over: link) }
+        }
+    }
+
+    /// Returns true if sending a parked request could overtake a command on the same key.
+    func wouldOvertake(_ request: PendingRequest) -> Bool {
+        // Most connections have no other pending command.
+        guard let queue = replies.connections.find(request.connection),
+            queue.pointee.waitingCount > 1
+        else { return false }
+        return queue.pointee.deferred.contains { $0.hash == request.hash }
+            || waits.parked.contains {
+                $0.reason == .owner ? request.follows($0.request) : $0.request.mayConflict(request)
+            }
+            || links.places.contains { $0?.pointee.state.open?.pointee.hasBeside(request) ?? false }
+    }
+
+    // MARK: Held replies
+
+    /// Holds the reply to another node's request; `end` must not be before that of any other.
+    mutating func hold(_ frame: [UInt8], for connection: ConnectionNumber, until end: Instant) {
+        waits.held.append((connection, frame, end))
+        waits.nextEnd = min(waits.nextEnd, end)
+    }
+
+    // MARK: The timer
+
+    /// Ends the waits whose deadline has passed, and returns the pauses among them.
+    ///
+    /// A write that waits for a delete is left to ``LoopOutages``, which must first owe the delete.
+    mutating func endOverdueWaits() -> [Waits.Pause] {
+        let now = now
+        let due = waits.held.prefix { $0.end <= now }
+        for (connection, frame, _) in due {
+            frame.withUnsafeBytes { replies.append($0, to: connection) }
+        }
+        waits.held.removeFirst(due.count)
+        var next = waits.held.first?.end ?? Waits.never
+        for reason in WaitReason.allCases where reason != .delete {
+            for late in waits.parked.take(reason, where: { $0.end <= now }) {
+                guard let link = late.link else {
+                    fail(late.request, isKnown: true)
+                    continue
+                }
+                late.text.withUnsafeBytes { _ = holdOrFail(late.request, $0, failedOn: link) }
+            }
+            for command in waits.parked[reason] { next = min(next, command.end) }
+        }
+        let over = endPauses { $0.end <= now }
+        waits.nextEnd = waits.paused.reduce(next) { min($0, $1.end) }
+        return over
+    }
+}
