@@ -129,15 +129,17 @@ let package = Package(
                 "Primitives", "Storage", "Placement", "SWIM", "Raft", "Coherence", "ControlPlane",
                 "Routing", "TLS", "TextFiles", "Handover", "CLinux", "COpenSSL", logging,
             ], settings: switched),
+        module("Tools/ToolClient", ["Primitives", "MemcacheProtocol", "TLS", "CLinux"]),
+        // Rank 6
         module(
             "Tools/LoadGenerator",
             [
-                "Primitives", "MemcacheProtocol", "Placement", "TLS", "TextFiles", "CLinux",
+                "ToolClient", "Primitives", "MemcacheProtocol", "Placement", "TLS", "TextFiles",
+                "CLinux",
                 "CIntrinsics", "CNearClient",
                 .product(name: "DequeModule", package: "swift-collections"),
                 .product(name: "Histogram", package: "hdrhistogram-swift"),
             ]),
-        // Rank 6
         module(
             "Node/NodeControl",
             [
@@ -154,11 +156,14 @@ let package = Package(
                 "Primitives", "Storage", "HotKeys", "Placement", "Coherence", "MemcacheProtocol",
                 "ControlPlane", "NodeTransport", "CLinux",
             ]),
-        module(
-            "Tools/Console",
-            ["LoadGenerator", "Primitives", "TLS", "TextFiles", "CLinux", algorithms]),
         module("Clients/KilnNear", ["CNearClient"]),
         // Rank 7
+        module(
+            "Tools/Console",
+            [
+                "ToolClient", "LoadGenerator", "Primitives", "TLS", "TextFiles", "CLinux",
+                algorithms,
+            ]),
         module(
             "Node/CacheNode",
             [
@@ -167,10 +172,10 @@ let package = Package(
                 "TextFiles", "NodeTransport", "NodeControl", "NodeMemory", "NodeViews", "CLinux",
                 "COpenSSL", "CIntrinsics", "Handover", "ClientLearning", logging,
             ]),
+        // Rank 8
         module(
             "Tools/Migration",
-            ["MigrationRules", "Primitives", "MemcacheProtocol", "LoadGenerator", "Console"]),
-        // Rank 8
+            ["MigrationRules", "Primitives", "MemcacheProtocol", "ToolClient", "Console"]),
         .target(
             name: "Admin",
             dependencies: [
@@ -192,7 +197,7 @@ let package = Package(
             dependencies: [
                 "Admin", "CacheNode", "NodeControl", "NodeTransport", "NodeViews", "LoadGenerator",
                 "Console", "HotKeys", "Placement", "Routing", "TLS", "TextFiles", "CLinux",
-                "Migration", argumentParser,
+                "Migration", "ToolClient", argumentParser,
                 logging,
             ], path: "Sources/Tools/kiln", swiftSettings: unoptimised),
         // Benchmarks
@@ -228,7 +233,7 @@ let package = Package(
                 "kiln", "CacheNode", "NodeTransport", "ControlPlane", "Routing", "DataPlane",
                 "TLS", "Coherence", "Placement", "SWIM", "Raft", "Storage", "MemcacheProtocol",
                 "Primitives", "TextFiles", "TestScripts", "ClientLearning", "Handover",
-                "LoadGenerator", "Migration",
+                "LoadGenerator", "Migration", "ToolClient",
             ],
             path: "Tests/Fuzz", exclude: ["Corpus", "RequestParser.dict"],
             swiftSettings: unoptimised),
@@ -274,10 +279,13 @@ let package = Package(
             name: "ToyRegion", path: "Tests/Support/ToyRegion",
             cSettings: [.headerSearchPath("../../../Sources/Clients/CNear/include")]),
         tests("KilnNearTests", ["KilnNear", "ToyRegion"]),
-        tests("LoadGeneratorTests", ["LoadGenerator", "Placement", "Primitives", "TextFiles"]),
-        tests("ConsoleTests", ["Console", "LoadGenerator"]),
+        tests("ToolClientTests", ["ToolClient"]),
+        tests(
+            "LoadGeneratorTests",
+            ["ToolClient", "LoadGenerator", "Placement", "Primitives", "TextFiles"]),
+        tests("ConsoleTests", ["Console", "LoadGenerator", "ToolClient"]),
         tests("MigrationRulesTests", ["MigrationRules", "Primitives"]),
-        tests("MigrationTests", ["Migration"]),
+        tests("MigrationTests", ["Migration", "ToolClient"]),
         // Compares what we write with the schemas in proto.
         .target(name: "SchemaChecks", path: "Tests/Support/SchemaChecks", swiftSettings: strict),
         // Clients that hash their keys, and a model of a cluster that learns from them.
@@ -307,7 +315,7 @@ let package = Package(
             "KilnCommandTests",
             [
                 "kiln", "CacheNode", "NodeControl", "NodeTransport", "NodeViews", "LoadGenerator",
-                "TextFiles", "TLS", argumentParser, logging,
+                "TextFiles", "TLS", "ToolClient", argumentParser, logging,
             ]),
         // These tests start the built executable, so they depend on it.
         tests("NodeTests", ["kiln"], in: "System"),

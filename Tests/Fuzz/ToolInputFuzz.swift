@@ -2,6 +2,7 @@
 // servers that `kiln migrate` copies from.
 
 import TextFiles
+import ToolClient
 
 #if !FUZZING
     @testable import LoadGenerator

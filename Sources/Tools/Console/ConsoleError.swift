@@ -1,4 +1,5 @@
-public import LoadGenerator
+import LoadGenerator
+public import ToolClient
 
 /// The reason why a command failed.
 ///

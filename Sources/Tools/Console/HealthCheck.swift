@@ -1,4 +1,5 @@
 import LoadGenerator
+import ToolClient
 
 /// Checks a node's health without logging in.
 public enum HealthCheck {

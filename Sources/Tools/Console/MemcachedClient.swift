@@ -1,4 +1,5 @@
-public import LoadGenerator
+import LoadGenerator
+public import ToolClient
 
 /// One line of a `stats` reply.
 public struct Statistic: Equatable, Sendable {
@@ -14,10 +15,10 @@ public struct MemcachedClient: ~Copyable {
     public static let keyLimitBytes = 250
     /// The largest value size that any server can accept, which is the maximum of memcached's `-I`
     /// option.
-    public static let valueLimitBytes = 1 << 30
+    public static let valueLimitBytes = ValueHead.valueLimitBytes
 
     private let server: String
-    private var connection: BlockingConnection<ConsoleError>
+    var connection: BlockingConnection<ConsoleError>
 
     /// Connects to `address`, using `milliseconds` as the timeout for connecting, sending and
     /// receiving.
@@ -131,11 +132,6 @@ public struct MemcachedClient: ~Copyable {
     /// Reads one reply line, and throws if it is `ERROR`, `CLIENT_ERROR` or `SERVER_ERROR`.
     mutating func replyLine() throws(ConsoleError) -> String {
         try connection.readReply()
-    }
-
-    /// Returns the next `count` bytes of a reply, and drops the line end after them.
-    mutating func readBlock(_ count: Int) throws(ConsoleError) -> [UInt8] {
-        try connection.readBlock(count)
     }
 
     func unexpected(_ line: String) -> ConsoleError {

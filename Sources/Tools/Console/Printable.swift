@@ -1,5 +1,3 @@
-import Glibc
-
 /// Escapes all characters in `text` that could move a terminal's cursor or change its state.
 ///
 /// Any client can store a key that contains an escape sequence, which must not reach the user's
@@ -35,9 +33,4 @@ public func printable(_ bytes: [UInt8]) -> String {
         }
     }
     return result
-}
-
-/// Returns the system's error message for an `errno` value.
-func systemText(_ code: Int32) -> String {
-    strerror(code).map { String(cString: $0) } ?? "errno \(code)"
 }

@@ -1,4 +1,5 @@
-public import LoadGenerator
+import LoadGenerator
+public import ToolClient
 
 /// The address of a node's client port, as in `--server`.
 public enum ServerAddress: Equatable, Sendable {

@@ -1,5 +1,6 @@
 import FoundationEssentials
-public import LoadGenerator
+import LoadGenerator
+public import ToolClient
 
 /// The result of a standard memcached command: `stats`, `get`, `set` or `delete`.
 public struct ServerReport: Report {

@@ -1,4 +1,5 @@
 import Glibc
+import ToolClient
 
 /// Starts a program.
 ///

@@ -1,5 +1,6 @@
 import FoundationEssentials
 import Glibc
+import ToolClient
 
 /// The standard streams of a command.
 public enum Terminal {

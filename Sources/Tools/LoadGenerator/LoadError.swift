@@ -1,5 +1,7 @@
 // The errors that can end a benchmark early, with their messages.
 
+public import ToolClient
+
 /// The reason why a benchmark could not start, or ended early.
 public enum LoadError: Error, Equatable, Sendable {
     /// A setting is invalid; `expected` describes valid ones.

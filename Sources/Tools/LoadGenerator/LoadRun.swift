@@ -2,6 +2,7 @@
 import CLinux
 import Glibc
 import Synchronization
+import ToolClient
 
 /// One benchmark run, which sends load to the servers and collects the measurements.
 public struct LoadRun: Sendable {

@@ -1,5 +1,6 @@
 import Console
 import MigrationRules
+import ToolClient
 
 /// A machine with connections to one side.
 struct Client: Equatable {

@@ -3,22 +3,6 @@ import MigrationRules
 
 /// The nodes that own Kiln's keys, and a count of the times that keys may have moved among them.
 struct KilnCluster {
-    /// The part of the answer to `kiln members` that a move needs.
-    private struct Answer: Decodable {
-        struct Member: Decodable {
-            let state, client, peer: String
-            let inRing: Bool
-            let weight: Int
-            let weightInForce: Int?
-
-            /// False for a near node, which owns no keys.
-            var holdsKeys: Bool { weight > 0 || weightInForce ?? 0 > 0 }
-            var isGone: Bool { state == "dead" || state == "left" }
-        }
-
-        let members: [Member]
-    }
-
     /// The seconds between two requests for the member list, if the routing table has not changed.
     private static let memberSeconds = 2.0
 
@@ -112,11 +96,19 @@ struct KilnCluster {
         return epochs.count == 1 ? epochs.first : nil
     }
 
-    private mutating func askMembers(of node: Server) throws(MigrationError) -> [Answer.Member] {
-        let answer = try node.askKiln("members", for: Answer.self)
+    private mutating func askMembers(of node: Server) throws(MigrationError) -> [MembersAnswer
+        .Member]
+    {
+        let answer = try node.askKiln("members", for: MembersAnswer.self)
         membersAskedAt = now()
         let holders = answer.members.filter(\.holdsKeys)
         awaitsTakeover = holders.contains { $0.isGone && $0.inRing }
         return holders.filter { !$0.isGone }
     }
+}
+
+extension MembersAnswer.Member {
+    /// False for a near node, which owns no keys.
+    fileprivate var holdsKeys: Bool { weight > 0 || weightInForce ?? 0 > 0 }
+    fileprivate var isGone: Bool { state == "dead" || state == "left" }
 }

@@ -1,5 +1,7 @@
 // The lines of dumps and logs, which memcached and Kiln print in the same format.
 
+import ToolClient
+
 /// One item of `lru_crawler metadump`.
 struct DumpLine: Equatable {
     /// The second on the server's clock at which the item expires; -1 if it never does.
@@ -109,5 +111,28 @@ struct LogLine: Equatable {
             let microseconds = Bytes(rebasing: stamp[(point + 1)...]).number
         else { return 0 }
         return Double(seconds) + Double(microseconds) / 1e6
+    }
+}
+
+extension UnsafeRawBufferPointer {
+    /// Replaces `key` with the percent-decoded bytes; returns false if they are not a key.
+    func decodeKey(into key: inout [UInt8]) -> Bool {
+        key.removeAll(keepingCapacity: true)
+        var rest = self
+        while let escape = rest.position(of: UInt8(ascii: "%")) {
+            guard escape + 2 < rest.count, let high = Self.digit(rest[escape + 1]),
+                let low = Self.digit(rest[escape + 2])
+            else { return false }
+            key.append(contentsOf: Bytes(rebasing: rest[..<escape]))
+            key.append(high << 4 | low)
+            rest = Bytes(rebasing: rest[(escape + 3)...])
+        }
+        key.append(contentsOf: rest)
+        return (1...250).contains(key.count)
+    }
+
+    private static func digit(_ byte: UInt8) -> UInt8? {
+        if byte &- 48 < 10 { return byte &- 48 }
+        return (byte | 32) &- 97 < 6 ? (byte | 32) &- 87 : nil
     }
 }

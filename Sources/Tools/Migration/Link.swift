@@ -1,8 +1,8 @@
 import Console
 import Glibc
-import LoadGenerator
 import MemcacheProtocol
 import Primitives
+import ToolClient
 
 /// Returns the seconds on the monotonic clock.
 func now() -> Double { Double(monotonicNanoseconds()) / 1e9 }
@@ -11,15 +11,13 @@ func now() -> Double { Double(monotonicNanoseconds()) / 1e9 }
 ///
 /// It keeps sending while it waits for a reply, because a server stops reading from a client that
 /// does not read.
-final class Link {
+final class Link: ReplySource {
+    typealias Failure = MigrationError
+
     /// The seconds that a server may be silent while a reply is due.
     ///
     /// A Kiln node can hold a delete for 5 s while its key has no owner.
     static let timeoutSeconds = 10
-    /// The maximum length of a line, far more than any server sends.
-    private static let lineLimit = 16 << 10
-    /// The buffer's size, except while it holds a larger value.
-    private static let bufferBytes = 128 << 10
 
     /// The size of a TLS record.
     ///
@@ -45,8 +43,7 @@ final class Link {
     /// The maximum bytes per send.
     private let sendLimit: Int
     private var sent = 0
-    private var input: UnsafeMutableRawBufferPointer
-    private var unread = 0..<0
+    let input = ReplyInput()
     /// Bytes that were received while another link waited; they follow those of ``input``.
     private var spool: [UInt8] = []
     private var spoolStart = 0
@@ -59,11 +56,8 @@ final class Link {
         name = address.description
         channel = connection.channel
         sendLimit = address.security.tls == nil ? .max : Self.recordBytes
-        input = .allocate(byteCount: Self.bufferBytes, alignment: 1)
-        _ = fcntl(descriptor, F_SETFL, fcntl(descriptor, F_GETFL) | O_NONBLOCK)
+        ResolvedAddress.makeNonblocking(descriptor)
     }
-
-    deinit { input.deallocate() }
 
     var descriptor: Int32 { channel.descriptor }
 
@@ -101,77 +95,20 @@ final class Link {
         sent = 0
     }
 
-    /// Returns the next line without its line end; nil if it has not arrived yet.
-    ///
-    /// Trailing spaces are dropped, because memcached before 1.6.18 ends some replies with one.
-    func availableLine() throws(MigrationError) -> Bytes? {
-        repeat {
-            let bytes = unreadBytes
-            if var end = bytes.position(of: 10) {
-                unread = unread.lowerBound + end + 1..<unread.upperBound
-                while end > 0 && (bytes[end - 1] == 13 || bytes[end - 1] == 32) { end -= 1 }
-                return Bytes(rebasing: bytes[..<end])
-            }
-            guard bytes.count <= Self.lineLimit else {
-                throw .unexpectedReply(server: name, reply: "an overlong line")
-            }
-        } while try receive(upTo: Self.bufferBytes)
-        return nil
-    }
-
-    /// Waits for the next line.
-    func line() throws(MigrationError) -> Bytes {
-        while true {
-            if let line = try availableLine() { return line }
-            try wait()
-        }
-    }
-
-    /// Waits for the next `count` bytes.
-    func block(_ count: Int) throws(MigrationError) -> Bytes {
-        while unread.count < count {
-            if try !receive(upTo: max(count, Self.bufferBytes)) { try wait() }
-        }
-        defer { unread = unread.lowerBound + count..<unread.upperBound }
-        return Bytes(rebasing: unreadBytes[..<count])
-    }
-
-    /// Returns the error for a reply that the caller did not expect.
-    func failure(_ line: Bytes) -> MigrationError {
-        let words: [StaticString] = ["ERROR", "CLIENT_ERROR", "SERVER_ERROR"]
-        return words.contains { line.after($0) != nil }
-            ? .refused(server: name, reply: line.text)
-            : .unexpectedReply(server: name, reply: line.text)
-    }
-
     /// Waits until one of `links` is readable, for at most `seconds`.
     static func awaitInput(on links: [Link], seconds: Double) {
         var requests = links.map(\.inputRequest)
         _ = poll(&requests, nfds_t(requests.count), Int32(max(0, seconds * 1_000).rounded(.up)))
     }
 
-    private var unreadBytes: Bytes { Bytes(rebasing: input[unread]) }
-
-    /// Receives into a buffer of `capacity` bytes; returns false if nothing has arrived.
-    private func receive(upTo capacity: Int) throws(MigrationError) -> Bool {
-        let kept = unreadBytes
-        if input.count != capacity {
-            let resized = UnsafeMutableRawBufferPointer.allocate(byteCount: capacity, alignment: 1)
-            resized.copyMemory(from: kept)
-            input.deallocate()
-            input = resized
-        } else if unread.lowerBound > 0 {
-            input.copyMemory(from: kept)
-        }
-        unread = 0..<kept.count
-        let room = UnsafeMutableRawBufferPointer(rebasing: input[kept.count...])
-        let count = hasSpooled ? takeSpooled(into: room) : try receive(into: room)
-        unread = 0..<kept.count + count
-        return count > 0
+    func receive(into room: UnsafeMutableRawBufferPointer) throws(MigrationError) -> Int {
+        hasSpooled ? takeSpooled(into: room) : try receiveFromSocket(into: room)
     }
 
     /// Returns the number of bytes received, which is 0 if nothing has arrived.
-    private func receive(into room: UnsafeMutableRawBufferPointer) throws(MigrationError) -> Int {
+    private func receiveFromSocket(into room: UnsafeMutableRawBufferPointer) throws(MigrationError)
+        -> Int
+    {
         while true {
             let count = channel.receive(into: room)
             if count < 0 && errno == EAGAIN { return 0 }
@@ -185,7 +122,7 @@ final class Link {
     ///
     /// memcached 1.6.18 holds an item lock while its dump waits for the reader. A command that
     /// needs the lock blocks its thread, which would then never send the reply that is awaited.
-    private func wait() throws(MigrationError) {
+    func wait() throws(MigrationError) {
         try flush()
         let events = output.count > 0 ? POLLIN | POLLOUT : POLLIN
         let own = pollfd(fd: descriptor, events: Int16(events), revents: 0)
@@ -209,10 +146,10 @@ final class Link {
 
     private func fillSpool() throws(MigrationError) {
         let chunk = UnsafeMutableRawBufferPointer.allocate(
-            byteCount: Self.bufferBytes, alignment: 1)
+            byteCount: ReplyInput.bufferBytes, alignment: 1)
         defer { chunk.deallocate() }
         while spool.count < Self.spoolLimit {
-            let count = try receive(into: chunk)
+            let count = try receiveFromSocket(into: chunk)
             guard count > 0 else { return }
             spool.append(contentsOf: Bytes(rebasing: chunk[..<count]))
         }

@@ -1,4 +1,5 @@
 import MigrationRules
+import ToolClient
 
 /// One server's dump in progress.
 final class Listing {

@@ -2,6 +2,7 @@
 // cache that is in use. These checks run before anything is changed.
 import Console
 import MigrationRules
+import ToolClient
 
 extension Migration {
     /// Throws if an address stands for several servers, except for the nodes of a Kiln cluster.

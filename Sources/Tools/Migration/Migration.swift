@@ -1,8 +1,8 @@
 // `kiln migrate`. docs/migrating.md describes it for users; the rules are in MigrationRules.
 import Console
 import Glibc
-import LoadGenerator
 import MigrationRules
+import ToolClient
 
 /// A run of `kiln migrate`, which is a client of both memcached and Kiln.
 ///

@@ -1,5 +1,5 @@
 import Console
-public import LoadGenerator
+public import ToolClient
 
 /// The reason why a move failed, or has to start over.
 public enum MigrationError: ConnectionError, Equatable, Sendable {

@@ -4,6 +4,7 @@
 import Glibc
 import MigrationRules
 import Primitives
+import ToolClient
 
 extension Pool {
     /// The journal's key, which is also the prefix of its markers.

@@ -2,6 +2,7 @@ import Console
 import MemcacheProtocol
 import MigrationRules
 import Primitives
+import ToolClient
 
 /// All servers of one side, and the record of the commands that this process sent to them.
 ///

@@ -2,8 +2,8 @@
 // another, and would verify a copy that lacks most items.
 import Console
 import Glibc
-import LoadGenerator
 import MigrationRules
+import ToolClient
 
 extension Server {
     /// The number of connections that look for a balancer; one that picks among two servers at

@@ -2,6 +2,7 @@
 import Console
 import MigrationRules
 import Primitives
+import ToolClient
 
 extension Server {
     /// The reply to one `mg`, and what it took to get it.
@@ -55,27 +56,17 @@ extension Server {
     {
         let line = try link.line()
         if line.equals("EN") { return nil }
-        var words = Words(line)
-        guard words.next()?.equals("VA") == true, let length = words.next()?.smallNumber,
-            (0...MemcachedClient.valueLimitBytes).contains(length)
-        else { throw link.failure(line) }
-        var item = Reading(server: index, cas: 0, value: [])
-        var hasWon = false
-        for word in words {
-            if let cas = word.after("c")?.number { item.cas = cas }
-            if let flags = word.after("f")?.number { item.flags = UInt32(clamping: flags) }
-            if let left = word.after("t")?.smallNumber, left >= 0 {
-                item.expiry = second + Int64(left)
-                // Kiln rounds the TTL up, and memcached expires items on a tick of its clock.
-                item.deadline =
-                    side == .kiln
-                    ? sent + Double(left - 1) : clock.earliestTime(of: Double(item.expiry))
-            }
-            hasWon = hasWon || word.equals("W")
-            item.isLeased = item.isLeased || word.equals("X") || word.equals("Z")
+        guard let head = ValueHead(line), head.key == nil else { throw link.failure(line) }
+        var item = Reading(server: index, cas: head.cas, value: try link.value(of: head))
+        (item.flags, item.isLeased) = (head.flags, head.isStale || head.hasLost)
+        if let left = head.secondsLeft {
+            item.expiry = second + Int64(left)
+            // Kiln rounds the TTL up, and memcached expires items on a tick of its clock.
+            item.deadline =
+                side == .kiln
+                ? sent + Double(left - 1) : clock.earliestTime(of: Double(item.expiry))
         }
-        item.value = Array(Bytes(rebasing: try link.block(length + 2)[..<length]))
-        return (item, hasWon)
+        return (item, head.hasWon)
     }
 
     /// Marks items stale again, and returns the number that had changed.

@@ -2,6 +2,7 @@ import Console
 import MemcacheProtocol
 import MigrationRules
 import Primitives
+import ToolClient
 
 /// One memcached server or Kiln node, with the connections to it.
 final class Server {

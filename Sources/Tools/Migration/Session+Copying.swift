@@ -1,6 +1,7 @@
 import Console
 import MigrationRules
 import Primitives
+import ToolClient
 
 /// The pace of copying, and the conditions that it waits for.
 struct Copier {

@@ -1,6 +1,7 @@
 import Console
 import Glibc
 import MigrationRules
+import ToolClient
 
 /// The part of a run during which no connection fails.
 ///

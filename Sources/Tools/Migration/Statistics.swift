@@ -1,4 +1,5 @@
 import MigrationRules
+import ToolClient
 
 /// The reply to a `stats` command.
 struct Statistics {

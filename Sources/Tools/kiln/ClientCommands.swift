@@ -2,6 +2,7 @@ import ArgumentParser
 import Console
 import Glibc
 import LoadGenerator
+import ToolClient
 
 /// `kiln stats`: shows a server's counters.
 struct StatsCommand: ParsableCommand {

@@ -4,6 +4,7 @@ import Glibc
 import LoadGenerator
 import TLS
 import TextFiles
+import ToolClient
 
 /// The client's credentials and TLS settings; every command that connects to a server has these
 /// options.

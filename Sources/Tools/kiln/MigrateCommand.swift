@@ -2,6 +2,7 @@ import ArgumentParser
 import Console
 import LoadGenerator
 import Migration
+import ToolClient
 
 /// `kiln migrate`: moves from a memcached pool to Kiln, or back.
 struct MigrateCommand: ParsableCommand {

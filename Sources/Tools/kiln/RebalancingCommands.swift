@@ -2,6 +2,7 @@ import ArgumentParser
 import Console
 import Glibc
 import LoadGenerator
+import ToolClient
 
 /// `kiln rebalance`: shows and controls how keys move between nodes.
 struct RebalanceCommand: ParsableCommand {

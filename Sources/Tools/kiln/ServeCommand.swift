@@ -3,6 +3,7 @@ internal import CacheNode
 import NodeTransport
 import NodeViews
 public import Routing
+internal import ToolClient
 
 /// `kiln serve`: converts memcached's options to a ``NodeConfiguration``.
 struct ServeCommand: ParsableCommand {

@@ -1,7 +1,7 @@
 import Testing
 
 @testable import Console
-@testable import LoadGenerator
+@testable import ToolClient
 
 @Suite struct MemcachedClientTests {
     @Test func fetchesAnItem() throws {

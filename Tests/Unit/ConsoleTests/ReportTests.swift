@@ -1,7 +1,7 @@
 import Testing
 
 @testable import Console
-@testable import LoadGenerator
+@testable import ToolClient
 
 @Suite struct ReportTests {
     private let server = ServerAddress.network(host: "::1", port: 11211)

@@ -2,6 +2,7 @@ import CacheNode
 import Glibc
 import Logging
 import Testing
+import ToolClient
 
 @testable import kiln
 

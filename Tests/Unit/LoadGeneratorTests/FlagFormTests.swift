@@ -1,5 +1,6 @@
 import Testing
 import TextFiles
+import ToolClient
 
 @testable import LoadGenerator
 

@@ -1,6 +1,7 @@
 import Placement
 import Primitives
 import Testing
+import ToolClient
 
 @testable import LoadGenerator
 

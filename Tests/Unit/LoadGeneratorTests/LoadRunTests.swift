@@ -1,5 +1,6 @@
 import Synchronization
 import Testing
+import ToolClient
 
 @testable import LoadGenerator
 

@@ -1,6 +1,7 @@
 import Glibc
 import Testing
 import TextFiles
+import ToolClient
 
 @testable import LoadGenerator
 

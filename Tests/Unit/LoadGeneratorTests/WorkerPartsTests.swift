@@ -1,4 +1,5 @@
 import Testing
+import ToolClient
 
 @testable import LoadGenerator
 

@@ -10,10 +10,10 @@ enum Modules {
         "DataPlane": 3, "ControlPlane": 3, "TLS": 3,
         "ClientLearning": 3,
         "Routing": 4,
-        "NodeTransport": 5, "LoadGenerator": 5,
-        "NodeControl": 6, "NodeMemory": 6, "NodeViews": 6, "Console": 6, "KilnNear": 6,
-        "CacheNode": 7, "Migration": 7,
-        "Admin": 8, "KilnNode": 8,
+        "NodeTransport": 5, "ToolClient": 5,
+        "NodeControl": 6, "NodeMemory": 6, "NodeViews": 6, "LoadGenerator": 6, "KilnNear": 6,
+        "CacheNode": 7, "Console": 7,
+        "Admin": 8, "KilnNode": 8, "Migration": 8,
         "kiln": 9,
     ]
 
@@ -42,7 +42,8 @@ enum Modules {
         "Console": [
             "Algorithms", "FoundationEssentials", "Glibc", "Histogram", "Synchronization",
         ],
-        "Migration": ["FoundationEssentials", "Glibc"],
+        "ToolClient": ["Glibc"],
+        "Migration": ["Glibc"],
         "Admin": ["Glibc", "Logging", "NIOCore", "NIOHTTP1", "NIOPosix", "Synchronization"],
         "KilnNode": ["Logging"],
         "kiln": ["ArgumentParser", "Glibc", "Logging", "Synchronization"],

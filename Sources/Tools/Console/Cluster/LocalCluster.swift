@@ -1,5 +1,6 @@
 import Glibc
-public import LoadGenerator
+import LoadGenerator
+public import ToolClient
 
 /// A cluster of child processes on this machine, for demos and benchmarks.
 ///

@@ -1,11 +1,11 @@
 /// The answer to `kiln members`, with notes on dead, drained and reweighted members.
-struct MembersAnswer: ClusterAnswer {
-    struct Member: Decodable {
-        let name, state, client, peer, zone: String
-        let inRing, voter: Bool
-        let weight: Int
+package struct MembersAnswer: ClusterAnswer {
+    package struct Member: Decodable {
+        package let name, state, client, peer, zone: String
+        package let inRing, voter: Bool
+        package let weight: Int
         /// The member's current weight in the routing table; nil if it is not in that table.
-        let weightInForce: Int?
+        package let weightInForce: Int?
         let setWeight, trialS: Int?
         let draining, near: Bool?
 
@@ -30,8 +30,9 @@ struct MembersAnswer: ClusterAnswer {
         }
     }
 
-    let members: [Member]
+    package let members: [Member]
     let leader, remedy: String?
+    let hasMajority: Bool?
 
     /// The advice for a cluster in which most voters run, but none is elected.
     private static let leaderlessAdvice = """

@@ -2,6 +2,7 @@
 import Algorithms
 import Glibc
 import LoadGenerator
+import ToolClient
 
 /// The result of a restart in place.
 public struct RestartReport: Report {

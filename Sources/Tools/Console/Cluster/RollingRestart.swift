@@ -3,41 +3,6 @@ import Glibc
 
 /// The result of `kiln restart --all`.
 public struct RollingRestart: Report {
-    /// The parts of the answer to `kiln members` that decide when a node may restart.
-    private struct View: Decodable {
-        let leader: String?
-        let members: [MembersAnswer.Member]
-        let hasMajority: Bool
-
-        init(at server: ServerAddress) throws(ConsoleError) {
-            var client = try MemcachedClient(administering: server)
-            self = try View(json: client.ask(["members"]), from: server)
-        }
-
-        /// Returns the view of a cluster member, or nil if the node is standalone.
-        static func ofMember(at server: ServerAddress) throws(ConsoleError) -> View? {
-            do throws(ConsoleError) { return try View(at: server) } catch {
-                guard case .refused(_, let reply) = error,
-                    reply.hasPrefix("CLIENT_ERROR kiln: this node is alone")
-                else { throw error }
-                return nil
-            }
-        }
-
-        /// Returns the reason why no node should restart now.
-        ///
-        /// `restarted` must be back in the ring if it was there before.
-        func obstacle(after restarted: MembersAnswer.Member?) -> String? {
-            guard leader != nil, hasMajority else { return "the cluster has no leader" }
-            if let voter = members.first(where: { $0.voter && $0.state != "alive" }) {
-                return "the voter \(voter.name) is \(voter.state)"
-            }
-            guard let restarted, restarted.inRing else { return nil }
-            let isBack = members.contains { $0.name == restarted.name && $0.inRing }
-            return isBack ? nil : "\(restarted.name) is not back in the ring"
-        }
-    }
-
     /// The longest wait for the cluster to be ready for the next restart.
     private static let settlingSeconds = 30
     /// The pause between two queries of the cluster's state.
@@ -54,7 +19,7 @@ public struct RollingRestart: Report {
     public init(
         at server: ServerAddress, progress: (String) throws(ConsoleError) -> Void
     ) throws(ConsoleError) {
-        guard let view = try View.ofMember(at: server) else {
+        guard let view = try MembersAnswer.ofMember(at: server) else {
             let report = try RestartReport.restart(at: server)
             restarted = [(server.description, report)]
             try progress("\(printable(server.description))  \(report.summary)\n")
@@ -99,7 +64,9 @@ public struct RollingRestart: Report {
     }
 
     /// Returns true if a node at `server` answers this command.
-    private static func answers(_ server: ServerAddress) -> Bool { (try? View(at: server)) != nil }
+    private static func answers(_ server: ServerAddress) -> Bool {
+        (try? MembersAnswer(at: server)) != nil
+    }
 
     private static func reasonToSkip(_ member: MembersAnswer.Member) -> String? {
         if member.state == "dead" || member.state == "left" { return "it is not running" }
@@ -111,7 +78,7 @@ public struct RollingRestart: Report {
         of member: MembersAnswer.Member, at server: ServerAddress
     ) throws(ConsoleError) {
         let end = RestartReport.seconds + settlingSeconds
-        while let obstacle = try View(at: server).obstacle(after: member) {
+        while let obstacle = try MembersAnswer(at: server).obstacle(after: member) {
             guard RestartReport.seconds < end else {
                 throw .restartFailed(
                     server: "the remaining nodes", reason: "\(obstacle); see `kiln members`")
@@ -134,5 +101,37 @@ public struct RollingRestart: Report {
             .object([("name", .string($0.name)), ("reason", .string($0.reason))])
         }
         return .report([("nodes", .array(nodes)), ("skipped", .array(others))])
+    }
+}
+
+extension MembersAnswer {
+    fileprivate init(at server: ServerAddress) throws(ConsoleError) {
+        var client = try MemcachedClient(administering: server)
+        self = try MembersAnswer(json: client.ask(["members"]), from: server)
+    }
+
+    /// Returns the answer of a cluster member, or nil if the node is standalone.
+    fileprivate static func ofMember(at server: ServerAddress) throws(ConsoleError)
+        -> MembersAnswer?
+    {
+        do throws(ConsoleError) { return try MembersAnswer(at: server) } catch {
+            guard case .refused(_, let reply) = error,
+                reply.hasPrefix("CLIENT_ERROR kiln: this node is alone")
+            else { throw error }
+            return nil
+        }
+    }
+
+    /// Returns the reason why no node should restart now.
+    ///
+    /// `restarted` must be back in the ring if it was there before.
+    fileprivate func obstacle(after restarted: Member?) -> String? {
+        guard leader != nil, hasMajority == true else { return "the cluster has no leader" }
+        if let voter = members.first(where: { $0.voter && $0.state != "alive" }) {
+            return "the voter \(voter.name) is \(voter.state)"
+        }
+        guard let restarted, restarted.inRing else { return nil }
+        let isBack = members.contains { $0.name == restarted.name && $0.inRing }
+        return isBack ? nil : "\(restarted.name) is not back in the ring"
     }
 }

@@ -1,5 +1,6 @@
 import Glibc
 import LoadGenerator
+import ToolClient
 
 /// `kiln top`: polls a node and shows its answers.
 public struct LiveSession: Sendable {

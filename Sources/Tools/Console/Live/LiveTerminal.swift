@@ -1,4 +1,5 @@
 import Glibc
+import ToolClient
 
 /// Sets up the terminal for `kiln top`: alternate screen, unbuffered input and hidden cursor.
 ///

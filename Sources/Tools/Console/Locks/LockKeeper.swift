@@ -1,6 +1,7 @@
 import Glibc
 import LoadGenerator
 import Synchronization
+import ToolClient
 
 /// Keeps a cluster lock held by renewing it from a separate thread, through any node that answers.
 final class LockKeeper: Sendable {

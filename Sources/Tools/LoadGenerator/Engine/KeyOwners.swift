@@ -1,6 +1,7 @@
 // Finds the server that owns a key, for clients that send each request directly to the owner.
 import Placement
 import Primitives
+import ToolClient
 
 /// Maps each key to its owner, as an index into `--server`.
 enum KeyOwners: Sendable {
@@ -10,9 +11,6 @@ enum KeyOwners: Sendable {
     case table(RoutingTable, servers: [Int])
     /// Uses a client library's rule, whose buckets are the servers in the order of `--server`.
     case buckets(PositionFunction)
-
-    /// The maximum size of a routing table received from a node, in bytes.
-    private static let tableLimit = 64 << 20
 
     /// Creates the mapping that the settings ask for, or returns nil if they do not route by key.
     init?(_ settings: LoadSettings, servers: [ServerEndpoint]) throws(LoadError) {
@@ -48,15 +46,11 @@ enum KeyOwners: Sendable {
     /// Fetches the cluster's routing table from `server`.
     init(tableOf server: ServerEndpoint, _ targets: [ServerTarget]) throws(LoadError) {
         var connection = try LineConnection(to: server)
-        try connection.send("kiln ring table\r\n")
-        let head = try connection.readLine()
-        let words = head.split(separator: " ")
-        guard words.count == 4, words[0] == "VALUE", let count = Int(words[3]),
-            (0...Self.tableLimit).contains(count)
-        else {
-            throw .contradiction("--routing owner: \(server.name) sent no routing table: \(head)")
+        let json: [UInt8]
+        do throws(LoadError) { json = try connection.ask("ring table") } catch {
+            guard case .unexpectedReply(_, let reply) = error else { throw error }
+            throw .contradiction("--routing owner: \(server.name) sent no routing table: \(reply)")
         }
-        let json = try connection.readBlock(count)
         guard let bytes = Self.topology(in: json) else {
             throw .contradiction("--routing owner: \(server.name) sent a malformed routing table")
         }

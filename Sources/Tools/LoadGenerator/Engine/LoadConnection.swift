@@ -1,6 +1,7 @@
 import DequeModule
 import Primitives
 import TLS
+import ToolClient
 
 /// One virtual client's connection to one server.
 struct LoadConnection: ~Copyable {

@@ -2,6 +2,7 @@
 import DequeModule
 import Glibc
 import TLS
+import ToolClient
 
 extension LoadWorker {
     /// Reads the available data from connection `index` and handles every complete reply.

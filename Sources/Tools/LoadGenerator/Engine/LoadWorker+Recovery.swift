@@ -4,6 +4,7 @@ import DequeModule
 import Glibc
 import Primitives
 import TLS
+import ToolClient
 
 extension LoadWorker {
     /// Handles a broken connection.
@@ -114,7 +115,7 @@ extension LoadWorker {
     private mutating func reopenProtected(_ index: Int) throws(LoadError) {
         let channel = try plan.servers[connections[index].server].connect(
             workspace, for: wire)
-        ServerEndpoint.makeNonblocking(channel.descriptor)
+        ResolvedAddress.makeNonblocking(channel.descriptor)
         connections[index].channel = channel
         connections[index].descriptor = channel.descriptor
         _ = kiln_epoll_add(epoll, channel.descriptor, EPOLLIN.rawValue, UInt64(index))

@@ -4,6 +4,7 @@ import CLinux
 import DequeModule
 import Glibc
 import Synchronization
+import ToolClient
 
 extension LoadWorker {
     /// Runs all phases; the first one starts at `start` (nanoseconds).

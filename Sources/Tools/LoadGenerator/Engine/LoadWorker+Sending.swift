@@ -4,6 +4,7 @@ import DequeModule
 import Glibc
 import Primitives
 import TLS
+import ToolClient
 
 extension LoadWorker {
     /// In a closed-loop run, sends a client's next batch of pipelined requests.

@@ -5,6 +5,7 @@ import Glibc
 import Placement
 import Primitives
 import TLS
+import ToolClient
 
 /// Sends one thread's share of the load and measures the replies.
 ///
@@ -131,7 +132,7 @@ struct LoadWorker: ~Copyable {
             let channel = try plan.servers[connections[index].server].connect(
                 workspace, for: wire)
             let descriptor = channel.descriptor
-            ServerEndpoint.makeNonblocking(descriptor)
+            ResolvedAddress.makeNonblocking(descriptor)
             connections[index].descriptor = descriptor
             connections[index].channel = channel
             guard kiln_epoll_add(epoll, descriptor, EPOLLIN.rawValue, UInt64(index)) == 0 else {

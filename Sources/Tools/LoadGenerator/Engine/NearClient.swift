@@ -1,6 +1,7 @@
 // A program on a near node's machine, for benchmarks and the demo.
 import CNearClient
 import Glibc
+import ToolClient
 
 /// Reads a near node's shared memory with the C library, and uses its socket for everything else.
 public final class NearClient {

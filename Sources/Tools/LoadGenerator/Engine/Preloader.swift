@@ -3,6 +3,7 @@ import Glibc
 import MemcacheProtocol
 import Primitives
 import Synchronization
+import ToolClient
 
 /// Stores one thread's share of the keys before a run, on every server that clients may read them
 /// from.

@@ -1,6 +1,7 @@
 // A benchmark's servers, resolved once and connected to many times.
 import Glibc
 import TLS
+import ToolClient
 
 /// A server with a resolved address that has accepted a test connection.
 struct ServerEndpoint: Sendable {
@@ -69,11 +70,6 @@ struct ServerEndpoint: Sendable {
         do throws(ResolvedAddress.Problem) {
             return try address.startConnecting()
         } catch { throw LoadError(error, at: name) }
-    }
-
-    /// Makes `descriptor` non-blocking.
-    static func makeNonblocking(_ descriptor: Int32) {
-        _ = fcntl(descriptor, F_SETFL, fcntl(descriptor, F_GETFL) | O_NONBLOCK)
     }
 }
 

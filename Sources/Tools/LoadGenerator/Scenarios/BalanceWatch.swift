@@ -1,6 +1,7 @@
 // Polls the servers' counters while they are under load.
 import Glibc
 import Synchronization
+import ToolClient
 
 /// Polls every server's `get_hits` counter ten times a second, on dedicated connections.
 final class BalanceWatch: Sendable {

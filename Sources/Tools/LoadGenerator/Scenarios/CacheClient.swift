@@ -1,5 +1,7 @@
 // The few commands that scenarios use, sent as classic or meta commands.
 
+import ToolClient
+
 /// Sends the scenarios' commands over a ``BlockingConnection`` and checks the replies.
 struct CacheClient: ~Copyable {
     /// The result of a read.
@@ -20,13 +22,11 @@ struct CacheClient: ~Copyable {
     }
 
     private let wire: WireProtocol
-    private let server: String
     private var connection: LineConnection
 
     /// Connects to `server`.
     init(to server: ServerEndpoint, wire: WireProtocol) throws(LoadError) {
         self.wire = wire
-        self.server = server.name
         connection = try LineConnection(to: server)
     }
 
@@ -45,13 +45,7 @@ struct CacheClient: ~Copyable {
             return try connection.fetch(key).map { Found(value: $0.value, cas: $0.cas) }
         }
         try connection.send("mg \(key) v c\r\n")
-        let line = try connection.readReply()
-        if line == "EN" { return nil }
-        let words = line.split(separator: " ")
-        guard words.count >= 3, words[0] == "VA", let count = Int(words[1]),
-            let cas = number("c", words), (0...LoadSettings.valueLimitBytes).contains(count)
-        else { throw unexpected(line) }
-        return Found(value: try connection.readBlock(count), cas: cas)
+        return try readItem().map { Found(value: $0.value, cas: $0.head.cas) }
     }
 
     /// The condition for a write.
@@ -100,24 +94,17 @@ struct CacheClient: ~Copyable {
     ) throws(LoadError) -> LeaseReply {
         let hint = waitMilliseconds > 0 ? " P\(waitMilliseconds)" : ""
         try connection.send("mg \(key) v c N\(leaseSeconds)\(hint)\r\n")
-        let line = try connection.readReply()
-        let words = line.split(separator: " ")
         // A server without leases replies with a plain miss, so this client must fill the key.
-        if line == "EN" { return .won(token: 0) }
-        guard words.count >= 2, words[0] == "VA", let count = Int(words[1]),
-            (0...LoadSettings.valueLimitBytes).contains(count)
-        else { throw unexpected(line) }
-        _ = try connection.readBlock(count)
-        if words.contains("W") { return .won(token: number("c", words) ?? 0) }
-        if words.contains("Z") && count == 0 { return .lost }
-        return .value(isStale: words.contains("X"))
+        guard let (head, value) = try readItem() else { return .won(token: 0) }
+        if head.hasWon { return .won(token: head.cas) }
+        return head.hasLost && value.isEmpty ? .lost : .value(isStale: head.isStale)
     }
 
-    private func number(_ flag: Character, _ words: [Substring]) -> UInt64? {
-        words.dropFirst(2).first { $0.first == flag }.flatMap { UInt64($0.dropFirst()) }
-    }
-
-    private func unexpected(_ line: String) -> LoadError {
-        .unexpectedReply(server: server, reply: line)
+    /// Reads the reply to a meta get, or returns nil for a miss.
+    private func readItem() throws(LoadError) -> (head: ValueHead, value: [UInt8])? {
+        let line = try connection.line()
+        if line.equals("EN") { return nil }
+        guard let head = ValueHead(line), head.key == nil else { throw connection.failure(line) }
+        return (head, try connection.value(of: head))
     }
 }

@@ -1,6 +1,7 @@
 // Measures lock latency and fairness when many clients compete for a few locks.
 import Glibc
 import Synchronization
+import ToolClient
 
 /// Acquires and releases locks with a chosen level of contention.
 public struct LockScenario: Sendable {

@@ -1,5 +1,6 @@
 // Measures how many reads near nodes answer, and how many messages the cluster pays for that.
 import Primitives
+public import ToolClient
 
 /// Simulates application machines that read and write Zipf-distributed keys through near nodes.
 ///
@@ -264,19 +265,14 @@ public struct NearReadScenario {
                     try client.connection.expectStored(by: client.path)
                     continue
                 }
-                let line = try client.connection.readLine()
-                guard line != "END" else {
+                guard let item = try client.connection.item("k\(request.key)") else {
                     misses += 1
                     continue
                 }
-                guard line == "VALUE k\(request.key) 0 \(valueBytes)" else {
-                    throw .unexpectedReply(server: client.path, reply: line)
+                guard item.value.count == valueBytes else {
+                    throw .unexpectedReply(server: client.path, reply: "a value of another size")
                 }
-                try client.connection.readBlock(valueBytes).withUnsafeBytes {
-                    check($0, of: request.key)
-                }
-                let end = try client.connection.readLine()
-                guard end == "END" else { throw .unexpectedReply(server: client.path, reply: end) }
+                item.value.withUnsafeBytes { check($0, of: request.key) }
             }
         }
 

@@ -1,5 +1,6 @@
 // Measures how long writes wait for the near nodes that hold their keys.
 import Glibc
+public import ToolClient
 
 /// Times writes at a key's owner while no, one or all near nodes hold the key, and while a holder
 /// is stopped.

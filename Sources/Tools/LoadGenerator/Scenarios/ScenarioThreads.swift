@@ -1,6 +1,7 @@
 // Runs scenarios that verify the values they read. Each client gets its own thread, which keeps the
 // checking code simple.
 import Synchronization
+import ToolClient
 
 /// Runs one closure per client, each in its own thread, until time runs out or a signal arrives.
 enum ScenarioThreads {

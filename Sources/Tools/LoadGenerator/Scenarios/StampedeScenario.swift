@@ -2,6 +2,7 @@
 import Glibc
 import Primitives
 import Synchronization
+import ToolClient
 
 /// Counts how often the origin is asked when popular keys expire.
 public struct StampedeScenario: Sendable {

@@ -1,6 +1,7 @@
 import Glibc
 import Primitives
 import Synchronization
+import ToolClient
 
 /// A consistency-check client, which writes numbered values and checks every value that it reads.
 struct VerifyClient: ~Copyable {

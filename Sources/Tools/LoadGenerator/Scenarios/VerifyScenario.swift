@@ -2,6 +2,7 @@
 import Glibc
 import Primitives
 import Synchronization
+import ToolClient
 
 /// A consistency check in which clients write numbered values and verify every value that they
 /// read.

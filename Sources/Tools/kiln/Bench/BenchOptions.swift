@@ -1,6 +1,7 @@
 public import ArgumentParser
 import Console
 import LoadGenerator
+import ToolClient
 
 extension Routing: ExpressibleByArgument {}
 extension WireProtocol: ExpressibleByArgument {}

@@ -7,7 +7,7 @@ public func monotonicNanoseconds() -> Int64 {
 }
 
 /// Returns the CPU time of the calling thread in nanoseconds.
-func threadProcessorNanoseconds() -> Int64 {
+package func threadProcessorNanoseconds() -> Int64 {
     nanoseconds(of: CLOCK_THREAD_CPUTIME_ID)
 }
 

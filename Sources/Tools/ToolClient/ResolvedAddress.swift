@@ -2,13 +2,13 @@
 import Glibc
 
 /// A server's address as a `sockaddr`.
-struct ResolvedAddress: Sendable {
+package struct ResolvedAddress: Sendable {
     /// A failed name lookup or connection attempt.
-    struct Problem: Error {
+    package struct Problem: Error {
         /// The system's error message.
-        let reason: String
+        package let reason: String
         /// True if creating the socket failed, for example for lack of file descriptors.
-        var isOfProcess = false
+        package var isOfProcess = false
         /// True if the server's name could not be resolved.
         var isOfLookUp = false
     }
@@ -18,7 +18,7 @@ struct ResolvedAddress: Sendable {
 
     /// Tries each of a server's addresses in turn, and returns the first blocking connection that
     /// succeeds.
-    static func open(
+    package static func open(
         _ location: ServerTarget.Location, within milliseconds: Int
     ) throws(Problem) -> (address: ResolvedAddress, descriptor: Int32) {
         var problem = Problem(reason: "no address")
@@ -70,7 +70,7 @@ struct ResolvedAddress: Sendable {
     }
 
     /// The port if this is a loopback address of this machine; nil for any other.
-    var loopbackPort: Int? {
+    package var loopbackPort: Int? {
         bytes.withUnsafeBytes { bytes -> Int? in
             switch family {
             case AF_INET where bytes.count >= MemoryLayout<sockaddr_in>.size:
@@ -90,7 +90,7 @@ struct ResolvedAddress: Sendable {
 
     /// Opens a blocking connection, using `milliseconds` as the timeout for connecting, sending and
     /// receiving.
-    func open(within milliseconds: Int) throws(Problem) -> Int32 {
+    package func open(within milliseconds: Int) throws(Problem) -> Int32 {
         let descriptor = try socket()
         Self.limitWaits(of: descriptor, milliseconds: milliseconds)
         guard connect(descriptor) == 0 else {
@@ -106,15 +106,20 @@ struct ResolvedAddress: Sendable {
     }
 
     /// Starts to connect without blocking; the socket becomes writable once it is connected.
-    func startConnecting() throws(Problem) -> Int32 {
+    package func startConnecting() throws(Problem) -> Int32 {
         let descriptor = try socket()
-        ServerEndpoint.makeNonblocking(descriptor)
+        Self.makeNonblocking(descriptor)
         if connect(descriptor) != 0, errno != EINPROGRESS, errno != EAGAIN {
             let code = errno
             close(descriptor)
             throw Problem(reason: systemText(code))
         }
         return descriptor
+    }
+
+    /// Makes `descriptor` non-blocking.
+    package static func makeNonblocking(_ descriptor: Int32) {
+        _ = fcntl(descriptor, F_SETFL, fcntl(descriptor, F_GETFL) | O_NONBLOCK)
     }
 
     private func socket() throws(Problem) -> Int32 {
@@ -141,11 +146,16 @@ struct ResolvedAddress: Sendable {
     }
 
     /// Sets the send and receive timeouts of a blocking socket.
-    static func limitWaits(of descriptor: Int32, milliseconds: Int) {
+    package static func limitWaits(of descriptor: Int32, milliseconds: Int) {
         let milliseconds = max(1, milliseconds)
         var limit = timeval(tv_sec: milliseconds / 1_000, tv_usec: milliseconds % 1_000 * 1_000)
         let size = socklen_t(MemoryLayout<timeval>.size)
         setsockopt(descriptor, SOL_SOCKET, SO_RCVTIMEO, &limit, size)
         setsockopt(descriptor, SOL_SOCKET, SO_SNDTIMEO, &limit, size)
     }
+}
+
+/// Returns the system's error message for an `errno` value.
+package func systemText(_ code: Int32) -> String {
+    strerror(code).map { String(cString: $0) } ?? "errno \(code)"
 }

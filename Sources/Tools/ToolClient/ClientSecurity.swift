@@ -34,7 +34,7 @@ public final class ClientChannel {
     /// The socket's file descriptor, which is closed when the channel is deallocated.
     public let descriptor: Int32
     /// The TLS session; nil without TLS.
-    let tls: TLSStream?
+    package let tls: TLSStream?
     /// The longest reply that is read during a login, in bytes.
     private static let replyLimit = 1_024
 

@@ -24,7 +24,7 @@ public protocol ConnectionError: Error {
 
 extension ConnectionError {
     /// Returns the error for a server that rejected a client with these `security` settings.
-    static func refusal(
+    package static func refusal(
         _ refusal: ClientChannel.Refusal, of security: ClientSecurity, at server: String
     ) -> Self {
         refusal.isLogin
@@ -33,38 +33,22 @@ extension ConnectionError {
     }
 }
 
-/// The item that a `get` found.
-public struct FetchedItem: Equatable, Sendable {
-    /// The requested key.
-    public var key: String
-    /// The client flags stored with the value.
-    public var flags: UInt32
-    /// The CAS unique.
-    public var cas: UInt64
-    /// The value.
-    public var value: [UInt8]
-}
-
 /// A blocking connection that sends bytes and reads lines and data blocks, with send and receive
 /// timeouts.
 ///
 /// Callers may pipeline requests, so bytes that were read ahead are kept for the next reply.
-public struct BlockingConnection<Failure: ConnectionError>: ~Copyable {
+public struct BlockingConnection<Failure: ConnectionError>: ~Copyable, ReplySource {
     /// The socket, which stays open as long as a caller keeps it.
     public let channel: ClientChannel
-    private let server: String
-    private var buffer: [UInt8] = []
-    private var position = 0
+    /// The server's name in messages.
+    public let name: String
+    /// The bytes that were read ahead.
+    public let input = ReplyInput()
 
-    /// The maximum length of a reply line in bytes, far more than memcached ever sends.
-    private static var lineLimit: Int { 64 << 10 }
-    /// The largest value size that any server can accept, which is the maximum of memcached's `-I`
-    /// option.
-    private static var valueLimit: Int { 1 << 30 }
+    /// The timeout that messages name.
+    private static var usualSeconds: Int { 5 }
     /// The maximum length of an error message in the binary protocol.
     private static var refusalLimit: Int { 2_048 }
-    /// The maximum number of bytes per receive.
-    private static var chunkBytes: Int { 64 << 10 }
 
     /// Connects to `target`, and tries each address that its name resolves to.
     ///
@@ -80,7 +64,7 @@ public struct BlockingConnection<Failure: ConnectionError>: ~Copyable {
     )
         throws(Failure)
     {
-        server = target.name
+        name = target.name
         let descriptor: Int32
         do throws(ResolvedAddress.Problem) {
             descriptor = try ResolvedAddress.open(target.location, within: milliseconds).descriptor
@@ -110,13 +94,13 @@ public struct BlockingConnection<Failure: ConnectionError>: ~Copyable {
     }
 
     /// Wraps a channel that is already open.
-    init(_ channel: ClientChannel, to server: String) {
+    package init(_ channel: ClientChannel, to server: String) {
         self.channel = channel
-        self.server = server
+        name = server
     }
 
     /// True unless the server is known to have closed the connection.
-    var isOpen: Bool { channel.isOpen }
+    package var isOpen: Bool { channel.isOpen }
 
     /// Sets the timeout for subsequent sends and receives.
     public func limitWaits(milliseconds: Int) {
@@ -132,7 +116,7 @@ public struct BlockingConnection<Failure: ConnectionError>: ~Copyable {
     }
 
     /// Sends all of `bytes`.
-    func send(_ bytes: UnsafeRawBufferPointer) throws(Failure) {
+    package func send(_ bytes: UnsafeRawBufferPointer) throws(Failure) {
         if let failure = transmit(bytes) { throw failure }
     }
 
@@ -146,33 +130,7 @@ public struct BlockingConnection<Failure: ConnectionError>: ~Copyable {
     }
 
     /// Returns the next line without its line end.
-    public mutating func readLine() throws(Failure) -> String {
-        var searched = position
-        while true {
-            if let end = buffer[searched...].firstIndex(of: UInt8(ascii: "\n")) {
-                var line = buffer[position..<end]
-                if line.last == UInt8(ascii: "\r") { line.removeLast() }
-                position = end + 1
-                return String(decoding: line, as: UTF8.self)
-            }
-            guard buffer.count - position <= Self.lineLimit else {
-                throw .unexpectedReply(server: server, reply: "an overlong line")
-            }
-            searched = buffer.count - position
-            try receive()
-        }
-    }
-
-    /// Returns the next `count` bytes, and drops the line end after them.
-    public mutating func readBlock(_ count: Int) throws(Failure) -> [UInt8] {
-        while buffer.count - position < count + 2 { try receive() }
-        let block = Array(buffer[position..<(position + count)])
-        guard buffer[position + count] == UInt8(ascii: "\r"),
-            buffer[position + count + 1] == UInt8(ascii: "\n")
-        else { throw .unexpectedReply(server: server, reply: "a value without its line end") }
-        position += count + 2
-        return block
-    }
+    public mutating func readLine() throws(Failure) -> String { try line().text }
 
     /// Sends a text protocol command line followed by its value.
     public func send(_ line: String, value: [UInt8]) throws(Failure) {
@@ -181,89 +139,53 @@ public struct BlockingConnection<Failure: ConnectionError>: ~Copyable {
 
     /// Reads one reply line, and throws if it is `ERROR`, `CLIENT_ERROR` or `SERVER_ERROR`.
     public mutating func readReply() throws(Failure) -> String {
-        let line = try readLine()
-        let isError = ["ERROR ", "CLIENT_ERROR", "SERVER_ERROR"].contains { line.hasPrefix($0) }
-        guard !isError, line != "ERROR" else { throw .refused(server: server, reply: line) }
-        return line
+        let line = try line()
+        guard !line.isError else { throw failure(line) }
+        return line.text
     }
 
     /// Gets the item for `key` using the text protocol, or returns nil for a miss.
     public mutating func fetch(_ key: String) throws(Failure) -> FetchedItem? {
         try send("gets \(key)\r\n")
-        let line = try readReply()
-        if line == "END" { return nil }
-        let words = line.split(separator: " ")
-        guard words.count == 5, words[0] == "VALUE", words[1] == key, let flags = UInt32(words[2]),
-            let count = Int(words[3]), let cas = UInt64(words[4]),
-            (0...Self.valueLimit).contains(count)
-        else { throw .unexpectedReply(server: server, reply: line) }
-        let item = FetchedItem(key: key, flags: flags, cas: cas, value: try readBlock(count))
-        let end = try readReply()
-        guard end == "END" else { throw .unexpectedReply(server: server, reply: end) }
-        return item
+        return try item(key)
+    }
+
+    /// Sends `kiln <verb>` and returns the node's JSON answer.
+    public mutating func ask(_ verb: String) throws(Failure) -> [UInt8] {
+        try send("kiln \(verb)\r\n")
+        return try answer()
     }
 
     /// Reads one binary protocol response, and returns its error message, or nil on success.
-    mutating func readRefusal() throws(Failure) -> String? {
-        while buffer.count - position < BinaryHeader.byteCount { try receive() }
-        let start = position
-        let header = buffer.withUnsafeBytes { bytes in
-            bytes.baseAddress.map { BinaryHeader(at: $0 + start) }
-        }
-        guard let header, header.magic == BinaryHeader.responseMagic,
-            header.bodyCount <= Self.refusalLimit
-        else { throw .unexpectedReply(server: server, reply: "an invalid binary response") }
-        position += BinaryHeader.byteCount
-        let count = Int(header.bodyCount)
-        while buffer.count - position < count { try receive() }
-        let words = String(decoding: buffer[position..<(position + count)], as: UTF8.self)
-        position += count
+    package mutating func readRefusal() throws(Failure) -> String? {
+        guard
+            let header = try block(BinaryHeader.byteCount).baseAddress.map({ BinaryHeader(at: $0) }
+            ),
+            header.magic == BinaryHeader.responseMagic, header.bodyCount <= Self.refusalLimit
+        else { throw .unexpectedReply(server: name, reply: "an invalid binary response") }
+        let words = try block(Int(header.bodyCount)).text
         return header.status == BinaryStatus.success.rawValue ? nil : words
     }
 
-    /// Discards the consumed bytes from the buffer, then reads more from the socket.
-    private mutating func receive() throws(Failure) {
-        buffer.removeSubrange(..<position)
-        position = 0
-        let start = buffer.count
-        buffer.append(contentsOf: repeatElement(0, count: Self.chunkBytes))
-        while true {
-            let count = buffer.withUnsafeMutableBytes { bytes in
-                channel.receive(into: UnsafeMutableRawBufferPointer(rebasing: bytes[start...]))
-            }
-            if count > 0 { return buffer.removeSubrange((start + count)...) }
-            if let failure = explain(count) { throw failure }
-        }
+    /// Waits for bytes, and returns their number; it is 0 if a signal has interrupted the wait.
+    public func receive(into room: UnsafeMutableRawBufferPointer) throws(Failure) -> Int {
+        let count = channel.receive(into: room)
+        if count <= 0, let failure = explain(count) { throw failure }
+        return max(0, count)
     }
+
+    /// Returns at once, because ``receive(into:)`` waits.
+    public func wait() throws(Failure) {}
 
     /// Returns the error for a send or receive that transferred no bytes, or nil if the call should
     /// be retried.
     private func explain(_ count: Int) -> Failure? {
         let code = errno
-        if count == 0 { return .connectionLost(server: server, reason: "closed by the server") }
+        if count == 0 { return .connectionLost(server: name, reason: "closed by the server") }
         switch code {
         case EINTR: return nil
-        case EAGAIN: return .timedOut(server: server, seconds: ServerEndpoint.connectSeconds)
-        default: return .connectionLost(server: server, reason: channel.reason)
+        case EAGAIN: return .timedOut(server: name, seconds: Self.usualSeconds)
+        default: return .connectionLost(server: name, reason: channel.reason)
         }
-    }
-}
-
-extension LoadError {
-    /// Reports a server's error reply as an unexpected reply, because a benchmark should never
-    /// cause one.
-    public static func refused(server: String, reply: String) -> LoadError {
-        .unexpectedReply(server: server, reply: reply)
-    }
-}
-
-/// The blocking connection type that benchmarks use.
-typealias LineConnection = BlockingConnection<LoadError>
-
-extension LineConnection {
-    /// Connects to `server`, using ``ServerEndpoint/connectSeconds`` as the timeout for connecting,
-    /// sending and receiving.
-    init(to server: ServerEndpoint, for wire: WireProtocol = .text) throws(LoadError) {
-        self.init(try server.connect(for: wire), to: server.name)
     }
 }
