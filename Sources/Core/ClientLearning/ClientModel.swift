@@ -40,7 +40,7 @@ struct ClientModel: Sendable {
     init(_ times: FollowTimes) { self.times = times }
 
     /// True once a search has had enough keys to find any rule with few buckets.
-    var hasSearched: Bool { searchedKeys >= 2 * ClientLearner.leastKeys }
+    var hasSearched: Bool { searchedKeys >= 2 * HashFinder.leastKeys }
 
     /// Returns the number of keys per second that each node should sample.
     func quota(_ cluster: ClusterView, at now: Instant) -> Int {
@@ -78,7 +78,7 @@ struct ClientModel: Sendable {
 
     private func capacity(_ cluster: ClusterView) -> Int {
         let least =
-            proposal == nil && !isFirstSearch ? Self.unexplainedKeyLimit : ClientLearner.keyLimit
+            proposal == nil && !isFirstSearch ? Self.unexplainedKeyLimit : HashFinder.keyLimit
         let members = max(1, cluster.owners.count)
         let wanted = max(least, 128 * members, ringCount * members * Self.ringKeysPerMember)
         return min(Self.keyLimit, wanted)
@@ -93,13 +93,13 @@ struct ClientModel: Sendable {
         keys.trim(to: capacity(cluster), at: now)
         if keys.dropThoseBeforeNewMember(at: now) { alert(at: now) }
         let steady = keys.steady
-        let recent = Array(steady.prefix(ClientLearner.keyLimit))
+        let recent = Array(steady.prefix(HashFinder.keyLimit))
         var functions = [cluster.function, proposal?.function ?? .xxh3]
         var best = Self.best(of: functions, recent, cluster)
         if isSearchDue(best, cluster, at: now) {
             (lastSearch, changes.search, searchedKeys) = (now, 0, keys.count)
             seesOneMember = LabeledKeys(recent).listed.count == 1
-            let found = ClientLearner.function(explaining: recent, names: names)
+            let found = HashFinder.function(explaining: recent, names: names)
             // A proposal that the search cannot confirm in any form was a coincidence or is
             // outdated.
             if found.rules.isEmpty { functions = [cluster.function] }
@@ -169,7 +169,7 @@ struct ClientModel: Sendable {
         guard !found.rules.isEmpty else { return found }
         let idle = table.rules.filter { rule in
             !rule.prefix.isEmpty && !found.rules.contains { $0.prefix == rule.prefix }
-                && keys.count { $0.bytes.starts(with: rule.prefix) } < ClientLearner.leastKeys
+                && keys.count { $0.bytes.starts(with: rule.prefix) } < HashFinder.leastKeys
         }
         let rules = (found.rules + idle).prefix(PositionFunction.ruleLimit)
         return PositionFunction(checked: Array(rules))

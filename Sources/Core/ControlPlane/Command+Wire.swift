@@ -13,7 +13,7 @@ extension Command {
             let removal = Removal(id: id, bootID: bootID, departure: UInt64(departure.rawValue))
             writer.part(removal, field: 2)
         case .flush: writer.message(field: 3) { _ in }
-        case .renew: writer.message(field: 4) { _ in }
+        case .newEpoch: writer.message(field: 4) { _ in }
         case .tell(let addresses):
             writer.message(field: 4) { _ in }
             for address in addresses { writer.part(address, field: 14) }
@@ -77,7 +77,7 @@ extension Command {
                 command = .flush
             case 4:
                 try reader.skip(field)
-                command = .renew
+                command = .newEpoch
             case 5: command = .split(try reader.part(field))
             case 6: command = .arrange(try reader.part(field))
             case 7:
@@ -118,8 +118,8 @@ extension Command {
         }
         guard let command else { throw .missingField(field: 1, offset: bytes.count) }
         switch command {
-        case .renew where !addresses.isEmpty: self = .tell(addresses)
-        case .renew: self = answer ?? command
+        case .newEpoch where !addresses.isEmpty: self = .tell(addresses)
+        case .newEpoch: self = answer ?? command
         case .unpin([]): self = flush ?? command
         default: self = command
         }

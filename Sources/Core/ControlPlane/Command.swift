@@ -17,7 +17,7 @@ public enum Command: Equatable, Sendable {
     /// the items of earlier flushes up to log index `sweptThrough`.
     case flushPrefixes([[UInt8]], sweptThrough: UInt64)
     /// Starts a new epoch, because a node is running out of item versions.
-    case renew
+    case newEpoch
     /// Starts a new epoch with these member IP addresses, for auto-discovery clients.
     case tell([ReportedAddress])
     /// Starts a new epoch in which soft answers are switched on or off.

@@ -10,10 +10,10 @@ extension ControlPlaneInstance {
         topology.followMode == .on && settings.movesItems
     }
 
-    /// Records that this node has renewed its items, and tells the leader at once.
-    mutating func itemsRenewed(_ epoch: UInt64, at now: Instant, _ effects: inout [Effect]) {
-        guard epoch > renewedEpoch else { return }
-        (renewedEpoch, askAt) = (epoch, now)
+    /// Records that this node has restamped its items, and tells the leader at once.
+    mutating func itemsRestamped(_ epoch: UInt64, at now: Instant, _ effects: inout [Effect]) {
+        guard epoch > restampedEpoch else { return }
+        (restampedEpoch, askAt) = (epoch, now)
         askForLeaseIfDue(at: now, &effects)
     }
 

@@ -37,7 +37,7 @@ extension ControlPlaneInstance {
             clock: now.nanoseconds, bootID: identity.bootID, installedEpoch: installedEpoch,
             settledEpoch: settled.epoch, mayVote: hasDisk && !identity.isVoteVoid,
             knownFlush: knownFlush, sweptFlush: min(sweptFlush, knownFlush),
-            willVote: hasDisk && identity.isVoteVoid, renewedEpoch: renewedEpoch)
+            willVote: hasDisk && identity.isVoteVoid, restampedEpoch: restampedEpoch)
         restart.report(in: &request, at: now)
         guard leader != id else { return receive(request, from: id, at: now, &effects) }
         send(.leaseRequest(request), to: leader, &effects)

@@ -23,7 +23,7 @@ extension ControlPlaneInstance {
         case .flush: command = .flush
         case .flushPrefix(let prefix):
             return flush(prefix, ticket, at: now, &effects)
-        case .renew: command = .renew
+        case .newEpoch: command = .newEpoch
         case .answer(let softly): command = .answer(softly: softly)
         case .followMode(let mode):
             guard mode == .off || topology.placement.mayFollow else { return refuse(.notFollowing) }

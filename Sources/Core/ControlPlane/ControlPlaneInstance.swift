@@ -51,8 +51,8 @@ public struct ControlPlaneInstance: Sendable {
         /// The progress of a hand-off on this node, which the caller must repeat every 200 ms until
         /// the routing table changes.
         case handOff(HandOffReport)
-        /// All shards have completed the renewal of this epoch, which a crossing waits for.
-        case itemsRenewed(epoch: UInt64)
+        /// All shards have completed the restamping of this epoch, which a crossing waits for.
+        case itemsRestamped(epoch: UInt64)
         /// A client's or operator's request; answered by ``Effect/answered(ticket:_:)``.
         case request(Request, ticket: UInt64)
         /// The request's client has disconnected; only needed for lock requests.
@@ -185,8 +185,8 @@ public struct ControlPlaneInstance: Sendable {
     var knownFlush: UInt64
     /// The number of times that this node may have missed flushes; see ``ClusterFlushes/gaps``.
     var flushGaps: UInt64 = 0
-    /// The epoch of the latest renewal that this node's shards have completed.
-    var renewedEpoch: UInt64 = 0
+    /// The epoch of the latest restamping that this node's shards have completed.
+    var restampedEpoch: UInt64 = 0
     var leaving: Leaving?
     var reopening = Reopening()
     var restart: OwnRestart
@@ -305,7 +305,7 @@ public struct ControlPlaneInstance: Sendable {
         case .heatCounted(let operations, let arcs):
             report(operations, arcs, at: now, &effects)
         case .handOff(let news): report(news, at: now, &effects)
-        case .itemsRenewed(let epoch): itemsRenewed(epoch, at: now, &effects)
+        case .itemsRestamped(let epoch): itemsRestamped(epoch, at: now, &effects)
         case .request(let request, let ticket):
             take(request, ticket, at: now, &effects)
         case .abandoned(let ticket): abandon(ticket, at: now, &effects)

@@ -115,9 +115,9 @@ extension Topology {
             return departure.mayReturn
                 ? try losing(id) : try changing(members: members.filter { $0.id != id })
         case .flush: return try flushed()
-        case .renew: return try renewed()
+        case .newEpoch: return try inNextEpoch()
         case .tell(let addresses): return try withReportedAddresses(addresses)
-        // Start an epoch even if nothing changes, because older releases see a `renew`.
+        // Start an epoch even if nothing changes, because older releases see a `newEpoch`.
         case .answer(let softly): return try answering(softly: softly)
         case .followMode(let mode): return try setting(mode)
         case .follow(let function, let homes): return try following(function, homes)

@@ -13,13 +13,13 @@ enum CrossingPlan {
         return .follow(.xxh3, .none)
     }
 
-    /// Returns the command that begins or ends the table's crossing, once all items are renewed.
+    /// Returns the command that begins or ends the table's crossing, once all items are restamped.
     static func step(_ topology: Topology, _ leaderState: LeaderState) -> Command? {
         guard let crossing = topology.crossing else { return nil }
         let relabelling = Relabelling(topology)
-        for case (let member, let renewal?) in zip(topology.members, relabelling.renewals) {
+        for case (let member, let restamping?) in zip(topology.members, relabelling.restampings) {
             guard let entry = leaderState.entry(member.id), entry.bootID == member.bootID,
-                entry.renewedEpoch >= renewal.epoch
+                entry.restampedEpoch >= restamping.epoch
             else { return nil }
         }
         // A command that the table refuses would be proposed forever, and block all others.

@@ -33,7 +33,7 @@ struct LeaderState: Sendable {
         /// True if the node may vote, or will once it has caught up.
         var hasDisk: Bool
         /// The epoch of the latest renewal that this process has completed.
-        var renewedEpoch: UInt64
+        var restampedEpoch: UInt64
     }
 
     /// A node that was removed although it answered pings, and must wait before rejoining.
@@ -177,7 +177,7 @@ struct LeaderState: Sendable {
                 entries[position].installedEpoch = 0
                 entries[position].knownFlush = 0
                 entries[position].sweptFlush = 0
-                entries[position].renewedEpoch = 0
+                entries[position].restampedEpoch = 0
             }
             if isNamed || now >= entries[position].end {
                 entries[position].installedEpoch = max(
@@ -188,8 +188,8 @@ struct LeaderState: Sendable {
             entries[position].mayVote = request.mayVote
             entries[position].hasDisk = request.mayVote || request.willVote
             entries[position].sweptFlush = max(entries[position].sweptFlush, request.sweptFlush)
-            entries[position].renewedEpoch = max(
-                entries[position].renewedEpoch, request.renewedEpoch)
+            entries[position].restampedEpoch = max(
+                entries[position].restampedEpoch, request.restampedEpoch)
             return
         }
         let next = entries.firstIndex { $0.id > id } ?? entries.count
@@ -200,7 +200,7 @@ struct LeaderState: Sendable {
             installedEpoch: counts ? request.installedEpoch : 0, mayVote: request.mayVote,
             mayVoteSince: now, lastHeard: now, knownFlush: counts ? request.knownFlush : 0,
             sweptFlush: request.sweptFlush, lastGranted: beganAt,
-            hasDisk: request.mayVote || request.willVote, renewedEpoch: request.renewedEpoch)
+            hasDisk: request.mayVote || request.willVote, restampedEpoch: request.restampedEpoch)
         entries.insert(entry, at: next)
         assert(
             zip(entries, entries.dropFirst()).allSatisfy { $0.id < $1.id },

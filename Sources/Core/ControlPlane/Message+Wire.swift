@@ -87,7 +87,7 @@ extension LeaseRequest: ProtobufMessage {
         try fields.varint(7, &swept)
         (knownFlush, sweptFlush) = (known ?? .max, swept ?? .max)
         try fields.bool(8, &willVote)
-        try fields.varint(17, &renewedEpoch)
+        try fields.varint(17, &restampedEpoch)
         try fields.code(40, &restart)
         try fields.varint(41, &predecessor)
     }

@@ -96,7 +96,7 @@ public struct LeaseRequest: Equatable, Sendable {
     /// True if the node has a disk and may vote once it has caught up.
     public var willVote = false
     /// The epoch of the latest renewal for a crossing that the node has completed.
-    public var renewedEpoch: UInt64 = 0
+    public var restampedEpoch: UInt64 = 0
     /// The node's part in a restart in place.
     public var restart = RestartNotice.none
     /// The boot ID of the process that this one succeeds, which has given its lease back; else 0.

@@ -15,7 +15,7 @@ public enum Request: Equatable, Sendable {
     /// Split an arc of the ring in two at this position or key.
     case split(ArcMark)
     /// Start a new epoch, because this node is running out of item versions.
-    case renew
+    case newEpoch
     /// Switch soft answers on or off.
     case answer(softly: Bool)
     /// Choose whether the cluster follows its clients.

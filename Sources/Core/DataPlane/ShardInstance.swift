@@ -74,8 +74,8 @@ public struct ShardInstance: ~Copyable {
     /// arcs.
     public internal(set) var keptItems: UInt64 = 0
 
-    /// The epoch of the latest renewal for a crossing that has scanned the whole shard.
-    public var renewedEpoch: UInt64 = 0
+    /// The epoch of the latest restamping for a crossing that has scanned the whole shard.
+    public var restampedEpoch: UInt64 = 0
 
     /// The incoming hand-off, if any.
     var sink: HandOffSink?

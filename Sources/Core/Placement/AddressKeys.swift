@@ -46,7 +46,7 @@ public struct AddressKeys {
         _ setting: AfterOutage, mayReturn: Bool
     ) throws(PlacementError) -> Topology {
         let (next, records, placement) = (
-            try topology.renewed(), topology.records, topology.placement
+            try topology.inNextEpoch(), topology.records, topology.placement
         )
         let (own, followed) = (try ownArcs(), setting == .forget ? followedArcs : [])
         let (isOwn, isFollowed) = (ArcSet(own, on: placement), ArcSet(followed, on: placement))

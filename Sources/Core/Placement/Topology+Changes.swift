@@ -78,8 +78,8 @@ extension Topology {
     /// Returns the same topology with the next epoch.
     ///
     /// A node needs a new epoch when its item version counter is about to overflow.
-    public func renewed() throws(PlacementError) -> Topology {
-        try renewed(handOffs: handOffs)
+    public func inNextEpoch() throws(PlacementError) -> Topology {
+        try inNextEpoch(handOffs: handOffs)
     }
 
     /// Returns the same topology with the next epoch, and with soft answers switched on or off.

@@ -97,7 +97,7 @@ extension Topology {
     public func withReportedAddresses(_ addresses: [ReportedAddress]) throws(PlacementError)
         -> Topology
     {
-        var next = try renewed()
+        var next = try inNextEpoch()
         next.reportedAddresses = addresses
         next.numberClientList(after: self)
         return next

@@ -26,7 +26,7 @@ extension Topology {
         let next = HandOff(
             id: epoch + 1, arcs: arcs, from: members[giver], to: members[taker])
         guard allows(next, layout) else { return nil }
-        return try renewed(handOffs: handOffs + [next])
+        return try inNextEpoch(handOffs: handOffs + [next])
     }
 
     /// Returns the topology in which the target of a hand-off owns the arcs and their items.
@@ -81,7 +81,7 @@ extension Topology {
             else { return ArcRecord(mark, epoch: record.epoch, minVersion: record.minVersion) }
             return ArcRecord(mark, startingAt: epoch + 1)
         }
-        return try renewed(handOffs: handOffs.filter { $0.id != id })
+        return try inNextEpoch(handOffs: handOffs.filter { $0.id != id })
             .recording(updated, handOffs: handOffs.filter { $0.id != id })
     }
 
@@ -96,7 +96,7 @@ extension Topology {
     }
 
     /// Returns the same topology with the next epoch and the given hand-offs.
-    func renewed(handOffs: [HandOff]) throws(PlacementError) -> Topology {
+    func inNextEpoch(handOffs: [HandOff]) throws(PlacementError) -> Topology {
         try Topology(
             epoch: epoch + 1, ring: ring, members: members, overrides: overrides,
             records: records, handOffs: handOffs, after: self)
@@ -119,7 +119,7 @@ extension Topology {
         _ id: UInt64, in phase: HandOff.Phase
     ) throws(PlacementError) -> Topology? {
         guard handOffs.contains(where: { $0.id == id && $0.phase == phase }) else { return nil }
-        return try renewed(handOffs: handOffs.filter { $0.id != id })
+        return try inNextEpoch(handOffs: handOffs.filter { $0.id != id })
     }
 }
 

@@ -14,8 +14,8 @@ extension ClusterRouter {
     /// True if there is no incoming hand-off and the event loop's shards have nothing to purge.
     package var areHandOffsSettled: Bool { handOffs.incoming == nil && !handOffs.isPurging }
 
-    /// True if the end of the next turn may renew or purge items.
-    package var mayRenewOrPurge: Bool { handOffs.isActive }
+    /// True if the end of the next turn may restamp or purge items.
+    package var mayRestampOrPurge: Bool { handOffs.isActive }
 
     /// Returns true if this event loop is sending the hand-off with this ID.
     package func sends(handOff id: UInt64) -> Bool { handOffs.departures.contains { $0.id == id } }

@@ -73,8 +73,8 @@ public enum RouterEvent: Sendable {
     case mail(RouterMail, loop: Int)
     /// A hand-off needs the node to act, for example by reporting to the control plane.
     case handOff(LoopHandOffs.Effect)
-    /// All shards have completed the renewal of this epoch, which a crossing waits for.
-    case itemsRenewed(epoch: UInt64)
+    /// All shards have completed the restamping of this epoch, which a crossing waits for.
+    case itemsRestamped(epoch: UInt64)
     /// This many bytes of hand-off data were sent.
     case sentHandOffBytes(Int)
     /// The copy of a key was invalidated, and the acknowledgement is about to be sent to its owner.

@@ -103,9 +103,10 @@ extension Store {
             meanBytes: known.meanBytes, sizeWeight: balance.sizeWeight, pass: counts.merges)
         var choice = MergeChoice(
             histogram(of: slot, ranking, at: now), budget: configuration.segmentBytes / 4 * 3)
-        // Do not renew new items, because those that are read only once would displace unread ones.
-        let isRenewable = known.isMain && known.meanBytes >= Self.renewedItemBytes
-        if isRenewable && choice.isFull && spared < Self.renewalsInARow { return renew(slot) }
+        // Do not recycle new items, because those that are read only once would displace unread
+        // ones.
+        let isRecyclable = known.isMain && known.meanBytes >= Self.recycledItemBytes
+        if isRecyclable && choice.isFull && spared < Self.recyclingsInARow { return recycle(slot) }
         spared = 0
         var (read, dropped, droppedBytes) = (0, 0, 0)
         walk(slot) { store, item in
@@ -133,12 +134,12 @@ extension Store {
     }
 
     /// The mean item size from which copying a segment costs more than visiting its index entries.
-    private static let renewedItemBytes = 512
-    /// The maximum number of segments that eviction may renew in a row while a put is waiting.
-    static let renewalsInARow = 4
+    private static let recycledItemBytes = 512
+    /// The maximum number of segments that eviction may recycle in a row while a put is waiting.
+    static let recyclingsInARow = 4
 
     /// Halves the read counts of a main segment's items, and leaves all of them in place.
-    private mutating func renew(_ slot: UInt32) {
+    private mutating func recycle(_ slot: UInt32) {
         let known = info(slot).pointee
         var read = 0
         walk(slot) { _, item in

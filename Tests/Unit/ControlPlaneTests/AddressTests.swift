@@ -61,12 +61,12 @@ import Testing
     @Test("a former release, which skips the addresses, comes to the same epoch")
     func formerRelease() throws {
         let told = ReportedAddress(member: NodeID(1), bootID: 1, address: "192.0.2.1")
-        let (renewal, telling) = (Command.renew.protobuf, Command.tell([told]).protobuf)
+        let (renewal, telling) = (Command.newEpoch.protobuf, Command.tell([told]).protobuf)
         #expect(Array(telling.prefix(renewal.count)) == renewal)
         var (former, present) = (
             try CoordinatorState(founding: 2, member("a"), RingSettings()),
             try CoordinatorState(founding: 2, member("a"), RingSettings())
         )
-        #expect(former.apply(.renew) == present.apply(.tell([told])))
+        #expect(former.apply(.newEpoch) == present.apply(.tell([told])))
     }
 }

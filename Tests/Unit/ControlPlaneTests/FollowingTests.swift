@@ -66,11 +66,11 @@ import Testing
         run(7_000)
         _ = ask(.follow(function, homes))
         run(30_000)
-        let renewal = try #require(table.flatMap { Relabelling($0).renewals[0] })
-        cluster.step(.itemsRenewed(epoch: renewal.epoch - 1), on: "a")
+        let renewal = try #require(table.flatMap { Relabelling($0).restampings[0] })
+        cluster.step(.itemsRestamped(epoch: renewal.epoch - 1), on: "a")
         run(1_000)
         #expect(table?.crossing?.hasBegun == false)
-        cluster.step(.itemsRenewed(epoch: renewal.epoch), on: "a")
+        cluster.step(.itemsRestamped(epoch: renewal.epoch), on: "a")
         run(1_000)
         #expect(table?.crossing == nil && table?.function == function)
     }
@@ -79,7 +79,7 @@ import Testing
         try found(nil)
         #expect(table?.followMode == .observe)
         #expect(ask(.follow(function, homes)) == .refused(.notFollowing))
-        #expect(Command.followMode(.on).protobuf.starts(with: Command.renew.protobuf))
+        #expect(Command.followMode(.on).protobuf.starts(with: Command.newEpoch.protobuf))
         #expect(ask(.followMode(.on)) == .done(epoch: 2))
         #expect(ask(.follow(function, homes)) == .done(epoch: 3))
     }

@@ -84,10 +84,10 @@ import Testing
         let others = Self.names.filter { $0 != leader }
         cluster.run(milliseconds: cluster.settings.diskTrialMilliseconds)
         cluster.nodes[leader]?.persists = false
-        cluster.step(.request(.renew, ticket: 7), on: leader)
+        cluster.step(.request(.newEpoch, ticket: 7), on: leader)
         #expect(servesThroughout(&cluster, others, milliseconds: 6_000))
         let heir = try #require(others.first { cluster[$0].instance.isLeader })
-        cluster.step(.request(.renew, ticket: 8), on: heir)
+        cluster.step(.request(.newEpoch, ticket: 8), on: heir)
         cluster.run(milliseconds: 1_000)
         let answer = try #require(cluster[heir].answers[8])
         guard case .done = answer else {
@@ -104,7 +104,7 @@ import Testing
         var cluster = try formed()
         let leader = try #require(cluster.leader)
         for name in Self.names { cluster.nodes[name]?.persists = false }
-        cluster.step(.request(.renew, ticket: 7), on: leader)
+        cluster.step(.request(.newEpoch, ticket: 7), on: leader)
         #expect(servesThroughout(&cluster, Self.names, milliseconds: 5_000))
         #expect(cluster.leader == leader)
     }
@@ -113,7 +113,7 @@ import Testing
     func leasesNeedNoDisk() throws {
         var cluster = try formed(["a", "b"])
         cluster.nodes["a"]?.persists = false
-        cluster.step(.request(.renew, ticket: 7), on: "a")
+        cluster.step(.request(.newEpoch, ticket: 7), on: "a")
         #expect(servesThroughout(&cluster, ["a", "b"], milliseconds: 6_000))
         #expect(cluster.leader == "a")
     }

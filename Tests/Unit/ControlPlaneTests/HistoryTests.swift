@@ -66,7 +66,7 @@ import Testing
 
     @Test("a command with a date is the same command for who knows no dates")
     func datesCommands() throws {
-        for command in [Command.flush, .unpin([107]), .renew, .switchHandOff(7)] {
+        for command in [Command.flush, .unpin([107]), .newEpoch, .switchHandOff(7)] {
             let dated = command.protobuf(unixMilliseconds: Self.night)
             #expect(Command.date(in: dated) == Self.night)
             #expect(dated.starts(with: command.protobuf))

@@ -10,7 +10,7 @@ import Testing
         var state = try CoordinatorState(founding: 2, member("a"), RingSettings())
         for (epoch, softly) in zip(UInt64(2)..., [true, true, false]) {
             let command = Command.answer(softly: softly)
-            #expect(command.protobuf.starts(with: Command.renew.protobuf))
+            #expect(command.protobuf.starts(with: Command.newEpoch.protobuf))
             #expect(state.apply(command) == .changed(epoch: epoch))
             let restored = try CoordinatorState(snapshot: state.protobuf)
             #expect(restored.topology?.ring.answersSoftly == softly)
@@ -20,7 +20,7 @@ import Testing
     @Test func theSettingOutlastsOtherChanges() throws {
         var state = try CoordinatorState(
             founding: 2, member("a"), RingSettings(answersSoftly: true))
-        for command in [Command.join(member("b")), .flush, .renew] { _ = state.apply(command) }
+        for command in [Command.join(member("b")), .flush, .newEpoch] { _ = state.apply(command) }
         #expect(state.topology?.epoch == 4 && state.topology?.ring.answersSoftly == true)
     }
 }

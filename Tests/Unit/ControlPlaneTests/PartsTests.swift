@@ -187,7 +187,7 @@ import Testing
         let b = Member.id(ofName: "b")
         #expect(state.apply(.remove(b, bootID: 1, .died)) == .unchanged(.outdated))
         #expect(state.apply(.flush) == .changed(epoch: 4))
-        #expect(state.apply(.renew) == .changed(epoch: 5))
+        #expect(state.apply(.newEpoch) == .changed(epoch: 5))
         #expect(state.apply(.split(.position(17))) == .changed(epoch: 6))
         #expect(state.apply(.split(.position(17))) == .unchanged(.outdated))
         #expect(state.apply(.split(.boundary([1]))) == .unchanged(.impossible))
@@ -230,7 +230,7 @@ import Testing
     static let commands = following + others
 
     private static let others: [Command] =
-        [.join(member("a", weight: 3, bootID: 77)), .flush, .renew, .split(.position(.max))]
+        [.join(member("a", weight: 3, bootID: 77)), .flush, .newEpoch, .split(.position(.max))]
         + [.split(.boundary([0, 255]))]
         + [.replicate(.position(5), [a]), .replicate(.boundary([]), [])]
         + [
@@ -293,7 +293,7 @@ import Testing
         .leaseRequest(
             LeaseRequest(
                 clock: -5, bootID: 2, installedEpoch: 3, settledEpoch: 4, mayVote: true,
-                knownFlush: 10, sweptFlush: 9, willVote: true, renewedEpoch: 6,
+                knownFlush: 10, sweptFlush: 9, willVote: true, restampedEpoch: 6,
                 restart: .succeedingInPlace, predecessor: 1)),
         .leaseResponse(
             LeaseResponse(

@@ -223,7 +223,7 @@ import Testing
         var c = cluster["c"].instance
         let applied = c.appliedIndex
         var snapshot = c.state
-        _ = snapshot.apply(.renew)
+        _ = snapshot.apply(.newEpoch)
         var fields = ProtobufWriter()
         fields.part(snapshot.flushes, field: 65)
         let former = try CoordinatorState(

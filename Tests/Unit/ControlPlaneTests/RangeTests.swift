@@ -130,7 +130,7 @@ import Testing
         #expect(items(&reports, first, at: later) == [6, 6])
         note(first, 6, at: later)
         #expect(items(&reports, first, at: later.advanced(by: .seconds(5))) == nil, "too old")
-        note(try first.renewed(), 6, at: later)
+        note(try first.inNextEpoch(), 6, at: later)
         #expect(items(&reports, first, at: later) == nil, "of another table")
     }
 

@@ -204,7 +204,7 @@ private struct Mover {
             return scheduler.returnEnd == now.advanced(by: .seconds(30))
         }
         #expect(waits(after: .remove(first.id, bootID: 1, .died)))
-        #expect(waits(after: .renew), "nothing has come of it yet")
+        #expect(waits(after: .newEpoch), "nothing has come of it yet")
         #expect(!waits(after: .admit(first)))
         #expect(waits(after: .remove(first.id, bootID: 1, .leaseless)))
         #expect(!waits(after: .remove(first.id, bootID: 1, .forgotten)))

@@ -14,7 +14,7 @@ import Testing
             name: "one", bootID: 1, weight: 1, zone: "",
             client: NodeAddress(host: "one", port: 1), peer: NodeAddress(host: "one", port: 2))
         var tables = [try Topology(founding: [member])]
-        while tables.count < 4 { tables.append(try tables[tables.count - 1].renewed()) }
+        while tables.count < 4 { tables.append(try tables[tables.count - 1].inNextEpoch()) }
         self.tables = tables.map { TableUpdate($0) }
     }
 

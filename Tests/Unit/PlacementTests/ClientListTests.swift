@@ -68,7 +68,7 @@ import Testing
         let founded = try Topology(founding: [a])
         let first = founded.clientListNumber(ofCluster: 2)
         #expect(first == 63_072_000, "half seconds since 2026")
-        let later = try founded.flushed().renewed().split(at: .position(5))
+        let later = try founded.flushed().inNextEpoch().split(at: .position(5))
         #expect(later?.clientListNumber(ofCluster: 2) == first, "the list is the same")
         let b = member("b", bootID: Self.bootID(0))
         var next = try founded.changing(members: [a, b])
@@ -102,7 +102,7 @@ import Testing
     func formerClustersCountEpochs() throws {
         let founded = try Topology(founding: [member("a", bootID: Self.bootID(0))])
         #expect(founded.clientListNumber(ofCluster: 3) == 1)
-        #expect(try founded.renewed().clientListNumber(ofCluster: 3) == 2)
+        #expect(try founded.inNextEpoch().clientListNumber(ofCluster: 3) == 2)
     }
 
     @Test("the number fits 31 bits, whatever clocks and messages say")

@@ -98,9 +98,10 @@ import Testing
     @Test func mergedRecordsHaveTheHighestVersionAndDoNotLookEmpty() throws {
         let (planned, begun) = (try Self.planned(), try Self.begun())
         let floor = Version(epoch: 2, counter: 0)
-        #expect(Relabelling(planned).renewals.allSatisfy { $0?.floor == floor && $0?.epoch == 2 })
+        #expect(
+            Relabelling(planned).restampings.allSatisfy { $0?.floor == floor && $0?.epoch == 2 })
         #expect(begun.records.allSatisfy { $0.minVersion == floor && $0.epoch == 3 })
-        #expect(try Relabelling(planned.flushed()).renewals.allSatisfy { $0 == nil })
+        #expect(try Relabelling(planned.flushed()).restampings.allSatisfy { $0 == nil })
     }
 
     @Test func bothEndsWaitForRenewalsAndHandOffs() throws {

@@ -144,7 +144,7 @@ import Testing
     @Test func aClaimFromAnEarlierRemovalSparesNothing() throws {
         let whole = try cluster(.ketama, .auto)
         let node = whole.members[1]
-        let later = try whole.losing(node.id).renewed().renewed()
+        let later = try whole.losing(node.id).inNextEpoch().inNextEpoch()
         #expect(later.previousOwners.map(\.id) == [node.id])
         let closed = try later.forgettingItems(of: node, .auto, mayReturn: true)
         #expect(closed.previousOwners.isEmpty)

@@ -129,7 +129,7 @@ import Testing
             members: more, overrides: OverridePlan(begun, members: more).overrides)
         #expect(kept.handOffs == begun.handOffs)
         #expect(try begun.flushed().handOffs == begun.handOffs)
-        #expect(try begun.renewed().handOffs == begun.handOffs)
+        #expect(try begun.inNextEpoch().handOffs == begun.handOffs)
         #expect(try begun.changing(overrides: []).handOffs.isEmpty, "a does not own all of it")
         // The arcs of a target that is gone are lost, as after any death.
         let lost = try switched.changing(members: members(["a", "c"]))
@@ -161,7 +161,7 @@ import Testing
             var bad = good
             change(&bad)
             do throws(PlacementError) {
-                _ = try begun.renewed(handOffs: [bad])
+                _ = try begun.inNextEpoch(handOffs: [bad])
                 return nil
             } catch { return error }
         }
@@ -178,7 +178,7 @@ import Testing
         ]
         for change in wrong { #expect(error(change) != nil) }
         #expect(throws: PlacementError.invalidHandOff(id: 3)) {
-            try begun.renewed(handOffs: [good, good])
+            try begun.inNextEpoch(handOffs: [good, good])
         }
     }
 

@@ -69,19 +69,19 @@ func arrivedArcs() throws {
     #expect(kinds == [0, 1, 3])
 }
 
-@Test("a flush ends what was stored and changes no owner; a renewal changes the epoch alone")
+@Test("a flush ends what was stored and changes no owner; a restamping changes the epoch alone")
 func flushAndRenewal() throws {
     let topology = try Topology(founding: members(3)).changing(members: members(4))
-    let renewed = try topology.renewed()
-    #expect(renewed.epoch == topology.epoch + 1 && renewed.records == topology.records)
-    let flushed = try renewed.flushed()
+    let restamped = try topology.inNextEpoch()
+    #expect(restamped.epoch == topology.epoch + 1 && restamped.records == topology.records)
+    let flushed = try restamped.flushed()
     let (before, after) = (try topology.table, try flushed.table)
     for number in 0..<500 {
         let (old, new) = (before.route("\(number)"), after.route("\(number)"))
         #expect(old.owner == new.owner && before.arcEpoch(old) == after.arcEpoch(new))
         #expect(after.minVersion(new) == Version(epoch: flushed.epoch, counter: 0))
     }
-    #expect(flushed.members == renewed.members && flushed.overrides == renewed.overrides)
+    #expect(flushed.members == restamped.members && flushed.overrides == restamped.overrides)
     #expect(topology.losers(to: flushed) == [], "nobody has to stop serving anything")
 }
 
@@ -150,7 +150,7 @@ func keepsAll() throws {
     let topology = try Topology(founding: members(3))
     let node = id("node-1")
     #expect(topology.keepsAll(of: node, in: topology))
-    #expect(try topology.keepsAll(of: node, in: topology.renewed()))
+    #expect(try topology.keepsAll(of: node, in: topology.inNextEpoch()))
     #expect(try !topology.keepsAll(of: node, in: topology.flushed()))
     #expect(try !topology.keepsAll(of: node, in: topology.changing(members: members(4))))
     #expect(!topology.keepsAll(of: id("node-9"), in: topology))

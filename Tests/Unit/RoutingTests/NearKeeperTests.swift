@@ -49,7 +49,9 @@ import Testing
     }
 
     private func answer(_ command: KeyedCommand, region: Int = 0) -> [UInt8]? {
-        let read = NearRead(command, in: bench.host.regions[region], to: bench.place(1))
+        let read = NearRead(
+            command: command, region: bench.host.regions[region], member: bench.place(1),
+            isToHolder: false, waitsAfterMiss: false)
         guard bench.router.answer(read, of: client, into: &bench.reply) != nil else { return nil }
         defer { bench.reply.removeAll() }
         return Array(bench.reply.bytes.unsafeBytes)
@@ -168,10 +170,10 @@ import Testing
     }
 
     @Test("a copy is not served after its lease or its item has expired", arguments: [true, false])
-    func expires(isRenewed: Bool) throws {
-        try hold { $0.nanosecondsLeft = isRenewed ? 500_000_000 : nil }
+    func expires(isOutdated: Bool) throws {
+        try hold { $0.nanosecondsLeft = isOutdated ? 500_000_000 : nil }
         bench.pass(milliseconds: 490)
-        if isRenewed { try renew() }
+        if isOutdated { try renew() }
         #expect(send(get) == hit)
         bench.pass(milliseconds: 6)
         #expect(send(get) == nil)
@@ -295,4 +297,11 @@ import Testing
         }
         #expect(found == expected)
     }
+}
+
+extension ClusterRouter {
+    /// Takes only the step of a dispatch that reads shared memory.
+    fileprivate mutating func answer(
+        _ read: NearRead, of connection: ConnectionNumber?, into reply: inout ReplyBuffer
+    ) -> CommandResult? { copies.answer(read, of: connection, forwarder, into: &reply.bytes) }
 }

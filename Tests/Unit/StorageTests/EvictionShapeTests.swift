@@ -108,7 +108,7 @@ struct EvictionShapeTests {
             shard.store.info(slot).pointee.isMain = true
             shard.store.enqueue(slot)
         }
-        for _ in 0..<Store.renewalsInARow { _ = shard.store.evict(at: bed.clock.now) }
+        for _ in 0..<Store.recyclingsInARow { _ = shard.store.evict(at: bed.clock.now) }
         let renewed = bed.statistics
         #expect((renewed.copiedBytes == 0 && renewed.evictions == 0) == (isMain && bytes == 1000))
         _ = shard.store.evict(at: bed.clock.now)

@@ -1,6 +1,6 @@
 // A running cluster changes its position function by a crossing:
 //
-//     planned ─▶ owners renew ─▶ begin ─▶ hand-offs ─▶ owners renew ─▶ end
+//     planned ─▶ owners restamp ─▶ begin ─▶ hand-offs ─▶ owners restamp ─▶ end
 //
 // The beginning and the end give every key a new position, and no key a new owner. Between them,
 // ordinary hand-offs move the items.

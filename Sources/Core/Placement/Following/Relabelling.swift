@@ -12,24 +12,25 @@ public struct Relabelling {
     /// Prepares the next step of the crossing in `table`.
     public init(_ table: Topology) { self.table = table }
 
-    /// The renewal that each member must complete before the crossing's next step, in member order.
+    /// The restamping that each member must complete before the crossing's next step, in member
+    /// order.
     ///
     /// All are nil while that step has to wait for hand-offs.
-    public var renewals: [Renewal?] {
+    public var restampings: [Restamping?] {
         guard let crossing = table.crossing, table.handOffs.isEmpty,
             crossing.grid.map({ owners(ofColumnsIn: $0) != nil }) ?? true
         else { return table.members.map { _ in nil } }
-        return recordsByOwner.map(Renewal.init)
+        return recordsByOwner.map(Restamping.init)
     }
 
     /// Returns the topology in which the planned crossing has begun.
     ///
     /// Returns nil if none is planned, a hand-off is in the table, or a record has changed after
-    /// the epoch `renewed`, under which the owners have renewed their items.
+    /// the epoch `restamped`, under which the owners have restamped their items.
     ///
     /// - Throws: ``PlacementError`` if a limit is exceeded or epochs are exhausted.
-    public func beginning(asOf renewed: UInt64) throws(PlacementError) -> Topology? {
-        guard let crossing = table.crossing, !crossing.hasBegun, mayRelabel(asOf: renewed),
+    public func beginning(asOf restamped: UInt64) throws(PlacementError) -> Topology? {
+        guard let crossing = table.crossing, !crossing.hasBegun, mayRelabel(asOf: restamped),
             let rows = rows(), let columns = columns(crossing.homes),
             let grid = CrossingGrid(rows: rows, columns: columns)
         else { return nil }
@@ -46,8 +47,8 @@ public struct Relabelling {
     /// ``beginning(asOf:)`` names.
     ///
     /// - Throws: ``PlacementError`` if a limit is exceeded or epochs are exhausted.
-    public func ending(asOf renewed: UInt64) throws(PlacementError) -> Topology? {
-        guard let crossing = table.crossing, let grid = crossing.grid, mayRelabel(asOf: renewed),
+    public func ending(asOf restamped: UInt64) throws(PlacementError) -> Topology? {
+        guard let crossing = table.crossing, let grid = crossing.grid, mayRelabel(asOf: restamped),
             let owners = owners(ofColumnsIn: grid)
         else { return nil }
         let stretches = grid.columns.stretches.map {
@@ -56,8 +57,8 @@ public struct Relabelling {
         return try relabelled(Following(crossing.function, crossing.homes), stretches)
     }
 
-    private func mayRelabel(asOf renewed: UInt64) -> Bool {
-        table.handOffs.isEmpty && table.records.allSatisfy { $0.lastChange <= renewed }
+    private func mayRelabel(asOf restamped: UInt64) -> Bool {
+        table.handOffs.isEmpty && table.records.allSatisfy { $0.lastChange <= restamped }
     }
 
     /// Returns the current owner of every position.

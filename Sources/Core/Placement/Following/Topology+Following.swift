@@ -45,7 +45,7 @@ extension Topology {
     public func setting(_ mode: FollowMode) throws(PlacementError) -> Topology {
         var ring = ring
         ring.followMode = mode
-        return try renewed(ring: ring)
+        return try inNextEpoch(ring: ring)
     }
 
     /// Returns the topology that follows clients with this function and these homes.
@@ -65,7 +65,7 @@ extension Topology {
             : Following(self.function, self.homes, crossing: Crossing(function, homes))
         guard ring != self.ring else { return nil }
         if function != .xxh3 { try checkRoom(for: homes, isCrossing: function != self.function) }
-        return try renewed(ring: ring)
+        return try inNextEpoch(ring: ring)
     }
 
     private func checkRoom(for homes: ClientHomes, isCrossing: Bool) throws(PlacementError) {
@@ -80,7 +80,7 @@ extension Topology {
         }
     }
 
-    private func renewed(ring: RingSettings) throws(PlacementError) -> Topology {
+    private func inNextEpoch(ring: RingSettings) throws(PlacementError) -> Topology {
         try Topology(
             epoch: epoch + 1, ring: ring, members: members, overrides: overrides, records: records,
             handOffs: handOffs, after: self)

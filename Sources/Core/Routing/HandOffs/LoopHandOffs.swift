@@ -60,8 +60,8 @@ public struct LoopHandOffs {
     private var changesNotedSince: UInt64?
     /// True while the event loop's shards may have items to purge.
     var isPurging = false
-    /// The renewal of items for a crossing, which shares the hand-offs' time slices.
-    private var renewal = LoopRenewal()
+    /// The restamping of items for a crossing, which shares the hand-offs' time slices.
+    private var restamping = LoopRestamping()
     /// The number of slices so far, used to start each slice with a different shard.
     private var sliceCount = 0
     private var budget = HandOffBudget()
@@ -76,8 +76,10 @@ public struct LoopHandOffs {
         self.loops = loops
     }
 
-    /// True if there is any hand-off, purge or renewal in progress.
-    var isActive: Bool { !departures.isEmpty || incoming != nil || isPurging || renewal.isActive }
+    /// True if there is any hand-off, purge or restamping in progress.
+    var isActive: Bool {
+        !departures.isEmpty || incoming != nil || isPurging || restamping.isActive
+    }
 
     /// The longest time the event loop may block.
     var waitMilliseconds: Int64 {
@@ -107,7 +109,7 @@ public struct LoopHandOffs {
         }
         changesNotedSince = own.inheritedSince
         sources = own.sources
-        renewal.install(own)
+        restamping.install(own)
         guard isActive || !own.isEmpty else { return }
         begin(own, in: shards)
         for item in own.outgoing {
@@ -199,7 +201,7 @@ public struct LoopHandOffs {
                 place, over: way, output: &output.bytes, sent: output.sent, epoch: forwarder.epoch,
                 in: host, host, at: now, clock, effects: &effects)
         }
-        if renewal.isActive, renewal.step(host, at: now, within: budget) { isBusy = true }
+        if restamping.isActive, restamping.step(host, at: now, within: budget) { isBusy = true }
         if loop == 0 { watch(in: host, host, at: now, effects: &effects) }
         endSlice(clock)
         host.notify(.sentHandOffBytes(sentBytes - sentBefore))

@@ -27,8 +27,8 @@ public struct OwnHandOffs: Sendable {
     private(set) var incoming: Incoming?
     /// The epoch in which this node took over arcs from a node that may yet return, or nil if none.
     let inheritedSince: UInt64?
-    /// The renewal of this node's items that a crossing waits for, if any.
-    private(set) var renewal: Renewal?
+    /// The restamping of this node's items that a crossing waits for, if any.
+    private(set) var restamping: Restamping?
     /// The ID and sending node of every hand-off in the routing table.
     let sources: [(id: UInt64, node: NodeID)]
     /// The routing table, which determines the lowest valid version of each key.
@@ -49,7 +49,7 @@ public struct OwnHandOffs: Sendable {
         }
         let own = topology.members[index]
         inheritedSince = topology.inheritance(of: own.id)
-        renewal = Relabelling(topology).renewals[index]
+        restamping = Relabelling(topology).restampings[index]
         for handOff in topology.handOffs {
             let isSource = handOff.source == own.id && handOff.sourceBootID == own.bootID
             let isTarget = handOff.target == own.id && handOff.targetBootID == own.bootID

@@ -23,7 +23,7 @@ struct OwedDeletes {
         /// `add` commands.
         var since: Instant?
         /// True if the delete in flight does not cover the latest write.
-        var isRenewed = false
+        var isOutdated = false
     }
 
     private struct SentDelete {
@@ -71,7 +71,7 @@ struct OwedDeletes {
             host.notify(.copyEnded(hash))
         }
         var debt = debts[key] ?? Debt()
-        debt.isRenewed = true
+        debt.isOutdated = true
         if !isAdd { debt.since = max(debt.since ?? began, began) }
         debts[key] = debt
         forwarder.outages.sightingWanted = max(forwarder.outages.sightingWanted, began)
@@ -144,7 +144,7 @@ struct OwedDeletes {
         }
         // The statistic counts only clients' requests.
         forwarder.sentCounts.first -= 1
-        debts[key]?.isRenewed = false
+        debts[key]?.isOutdated = false
         sent[nextNumber] = SentDelete(
             key: key, ownership: ownership, sparedIn: spares ? forwarder.epoch : nil)
         nextNumber += 1
@@ -173,7 +173,7 @@ struct OwedDeletes {
             let key = delete.key
             // Under a newer table, the owner may have been handed the old value.
             let isDone = epoch != nil && (delete.sparedIn ?? epoch) == epoch
-            guard isDone, debts[key]?.isRenewed == false else {
+            guard isDone, debts[key]?.isOutdated == false else {
                 nextPass.append(key)
                 continue
             }

@@ -287,7 +287,7 @@ struct DataLoop: ~Copyable {
             if shard.maintain(at: time.instant) { hasMaintenance = true }
             if !shard.watching.isEmpty { clients.tap.takeEvictions(&shard, at: time) }
         }
-        if needsEpoch { traffic.renewEpoch(at: time.instant) }
+        if needsEpoch { traffic.askForEpoch(at: time.instant) }
     }
 
     // MARK: Stopping

@@ -110,7 +110,7 @@ final class LoopHost: RouterHost {
             shared.logger.warning(
                 "\(handOff) was aborted: the target is not accepting items, so the keys stay here"
             )
-        case .itemsRenewed(let epoch): clustered.cluster.post(.itemsRenewed(epoch: epoch))
+        case .itemsRestamped(let epoch): clustered.cluster.post(.itemsRestamped(epoch: epoch))
         case .sentHandOffBytes(let count): shared.counters[loop].add(.handOffBytes, count)
         case .copyEnded(let hash):
             if let regions = shared.regions { RegionMirror.endCopies(of: hash, in: regions.all) }

@@ -30,16 +30,16 @@ extension PeerTraffic {
     }
 
     /// The interval between repeated requests for a new epoch.
-    private static let renewalNanoseconds: Int64 = 10_000_000_000
+    private static let epochRequestNanoseconds: Int64 = 10_000_000_000
 
     /// Moves to a new epoch because a shard is running out of version numbers.
     ///
     /// This happens when half of the numbers are used. The rest last a day or more at full load.
-    mutating func renewEpoch(at now: Instant) {
+    mutating func askForEpoch(at now: Instant) {
         if let cluster = shared.cluster {
-            guard now >= nextRenewal else { return }
-            nextRenewal = now.advanced(by: .nanoseconds(Self.renewalNanoseconds))
-            cluster.post(.request(ControlRequest(.renewal, loop: nil)))
+            guard now >= nextEpochRequest else { return }
+            nextEpochRequest = now.advanced(by: .nanoseconds(Self.epochRequestNanoseconds))
+            cluster.post(.request(ControlRequest(.newEpoch, loop: nil)))
             return
         }
         let counter = UnsafeSwitches.active.firstCounter
@@ -70,7 +70,7 @@ extension PeerTraffic {
 
     /// Removes stale copies from the loop's shards and updates the copy counters.
     func sweepCopies(_ clients: borrowing LoopClients, _ router: borrowing ClusterRouter) {
-        guard leases != nil else { return }
+        guard shared.coherence != nil else { return }
         router.sweepCopies()
         var (copies, keys, rounds, suspensions) = (0, 0, UInt64(0), UInt64(0))
         var (entries, bytes, unprofitable, withoutRoom) = (0, 0, UInt64(0), UInt64(0))

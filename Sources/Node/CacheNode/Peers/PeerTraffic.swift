@@ -31,7 +31,7 @@ struct PeerTraffic: ~Copyable {
     var census: RangeCensus?
     var nextCensus = Instant(nanoseconds: 0)
     /// The earliest time for the next request for a new epoch.
-    var nextRenewal = Instant(nanoseconds: 0)
+    var nextEpochRequest = Instant(nanoseconds: 0)
 
     init(_ clients: borrowing LoopClients, _ parser: RequestParser) {
         shared = clients.shared

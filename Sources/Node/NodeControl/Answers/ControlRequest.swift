@@ -7,7 +7,7 @@ package enum ControlQuery: Sendable {
     /// `flush_all` or a prefix flush, with its sequence number on this node.
     case flush(number: UInt64, prefix: [UInt8])
     /// Requests a new epoch, because the current one is running out of item versions.
-    case renewal
+    case newEpoch
     /// `kiln <verb> [words]`; `mayChange` is true if the client is an administrator.
     case verb([String], mayChange: Bool)
     /// `stats cluster`.

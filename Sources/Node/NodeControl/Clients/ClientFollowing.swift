@@ -34,7 +34,7 @@ final class ClientFollowing {
     private var announced = (function: PositionFunction.xxh3, until: Instant(nanoseconds: .min))
 
     // The leader's state.
-    private var learner: LearnerThread?
+    private var learner: HashFinderThread?
     private var isLearning = false
     private var waiting: [(member: NodeID, sample: ClientSample)] = []
     private var nextIdleStep = Instant(nanoseconds: .min)
@@ -115,7 +115,6 @@ final class ClientFollowing {
         let isWanted =
             topology.followMode != .off && !control.cluster.member.isNear
             && topology.members.count { !$0.isNear } > 1
-            && Self.speaks(control.instance.swim.myself)
         var sample = control.cluster.samples.take(nextQuota: isWanted ? report.quota : 0)
         guard isWanted, sample.keyRate > 0 || !sample.keys.isEmpty, let leader = known.leader
         else { return }
@@ -135,9 +134,7 @@ final class ClientFollowing {
     }
 
     private func send(_ bytes: [UInt8], to member: NodeID, _ control: ControlThread) {
-        guard let known = control.instance.swim.member(member), known.status.isLive,
-            Self.speaks(known)
-        else { return }
+        guard let known = control.instance.swim.member(member), known.status.isLive else { return }
         let message = Message(
             sender: control.instance.id, bootID: control.cluster.bootID,
             cluster: control.instance.identity.cluster, receiver: member, body: .clients(bytes))
@@ -171,7 +168,7 @@ final class ClientFollowing {
     private func learn(_ topology: Topology, _ control: ControlThread) {
         defer { waiting = [] }
         do throws(NodeError) {
-            if learner == nil { learner = try LearnerThread(times) }
+            if learner == nil { learner = try HashFinderThread(times) }
         } catch {
             return control.log("cannot learn how clients hash: \(error)", isWarning: true)
         }

@@ -132,7 +132,7 @@ extension ControlThread {
         case .remove(let id, _, let departure): "\(name(of: id)) was removed: \(departure)"
         case .flush: "flush_all invalidated all items on all nodes"
         case .flushPrefixes: "keys with some prefixes were flushed on all nodes"
-        case .renew: "started a new epoch because item versions were running out"
+        case .newEpoch: "started a new epoch because item versions were running out"
         case .tell: "the list of members for clients was updated"
         case .answer(let softly): "outage answers are now \(softly ? "soft" : "errors")"
         case .followMode(let mode): "following the clients is now set to \(mode)"
@@ -266,7 +266,7 @@ extension Event {
             switch command {
             case .join, .admit, .remove: .member
             case .flush, .flushPrefixes, .forgetItems: .flush
-            case .renew, .followMode, .tell, .answer, .afterOutage: .cluster
+            case .newEpoch, .followMode, .tell, .answer, .afterOutage: .cluster
             case .pin, .unpin: .hotKey
             case .lock: .lock
             default: .move

@@ -14,7 +14,7 @@ extension ControlThread {
     func handleRequest(_ request: ControlRequest) {
         switch request.question {
         case .flush(_, let prefix): ask(prefix.isEmpty ? .flush : .flushPrefix(prefix), request)
-        case .renewal: ask(.renew, request)
+        case .newEpoch: ask(.newEpoch, request)
         case .statistics: complete(request, .statistics(statistics()))
         case .verb(let words, _):
             // Answer one verb per iteration, so that slow verbs do not delay heartbeats and leases.

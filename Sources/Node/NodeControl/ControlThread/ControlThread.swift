@@ -228,7 +228,7 @@ final class ControlThread {
             case .copiesRecalled: endRecall()
             case .linkClosed(let id): step(.linkClosed(id))
             case .handOff(let report): step(.handOff(report))
-            case .itemsRenewed(let epoch): step(.itemsRenewed(epoch: epoch))
+            case .itemsRestamped(let epoch): step(.itemsRestamped(epoch: epoch))
             case .request(let request): handleRequest(request)
             case .abandoned(let request): abandon(request)
             case .replicate(let mark, let replicas): replicate(mark, replicas)

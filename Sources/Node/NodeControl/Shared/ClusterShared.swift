@@ -53,8 +53,8 @@ package enum ControlMail: Sendable {
     case linkClosed(NodeID)
     /// The progress of a hand-off on this node.
     case handOff(HandOffReport)
-    /// All shards have completed the renewal of this epoch.
-    case itemsRenewed(epoch: UInt64)
+    /// All shards have completed the restamping of this epoch.
+    case itemsRestamped(epoch: UInt64)
     /// Requests replicas of one of this node's arcs on the given nodes.
     case replicate(ArcMark, [NodeID])
     /// The load of this node.

@@ -61,7 +61,7 @@ struct LinkEvent {
         /// A greeting reaches the other side.
         case hello
         /// The answer to the greeting arrives, with the peer's clock reading.
-        case welcome(clock: Instant, bootID: UInt64, loop: Int, version: UInt16)
+        case welcome(clock: Instant, bootID: UInt64, loop: Int)
         /// The peer has closed the connection.
         case closed
     }
@@ -94,7 +94,7 @@ enum ClusterAction {
     /// A control plane receives a hand-off progress report.
     case handOff(machine: Int, bootID: UInt64, HandOffReport)
     /// A control plane learns that its node has renewed its items for a crossing.
-    case itemsRenewed(LoopAddress, epoch: UInt64)
+    case itemsRestamped(LoopAddress, epoch: UInt64)
     case link(LinkEvent)
     case replies(ClusterReplies)
     /// A client's flush reaches its node's control plane.
@@ -139,7 +139,7 @@ extension ClusterAction {
         case .answer(let answer): 9 &<< 32 ^ answer.bytes.summary
         case .handOff(let machine, _, let report):
             24 &<< 32 ^ UInt64(machine) ^ report.id &<< 8
-        case .itemsRenewed(let loop, let epoch): 70 &<< 32 ^ loop.summary ^ epoch &<< 40
+        case .itemsRestamped(let loop, let epoch): 70 &<< 32 ^ loop.summary ^ epoch &<< 40
         case .link(let event): 10 &<< 32 ^ event.owner.summary ^ event.connection &<< 40
         case .replies(let replies):
             11 &<< 32 ^ UInt64(replies.connection.client) ^ UInt64(replies.bytes.count) &<< 16

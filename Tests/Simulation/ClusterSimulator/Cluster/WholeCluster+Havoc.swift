@@ -251,7 +251,7 @@ extension WholeCluster {
             try ask(.forget(name: name), at: index)
         case 85..<95:
             // Request a new epoch, as a node does when its version counter runs out.
-            try ask(.renew, at: index)
+            try ask(.newEpoch, at: index)
         case 990..<993:
             let isSoft = nodes[index].process?.table?.topology.ring.answersSoftly == true
             try ask(.answer(softly: !isSoft), at: index)

@@ -28,7 +28,7 @@ extension WholeCluster {
         _ = try carryOut(.set, key, at: leader)
         world.note("drill: \(nodes[leader].name) lags behind its followers")
         process.areTablesHeld = true
-        try ask(.renew, at: leader)
+        try ask(.newEpoch, at: leader)
         try run(atMost: Self.stepLimit) { $0.clock(of: leader) >= process.lease.end }
         // The leader counts its own lease a little longer.
         try run(until: world.now + 100_000_000)
@@ -39,7 +39,7 @@ extension WholeCluster {
         try flush(havoc.chance(permille: 500) ? "key-" : nil, at: follower)
         try run(atMost: Self.stepLimit) { _ in process.control.raft.lastIndex > last }
         let write = process.writes.last?.number
-        try ask(.renew, at: leader)
+        try ask(.newEpoch, at: leader)
         try run(atMost: Self.stepLimit) { _ in !process.writes.contains { $0.number == write } }
         process.isDiskHeld = true
         try run(until: world.now + Self.catchUp)

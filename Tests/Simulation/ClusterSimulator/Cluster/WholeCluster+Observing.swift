@@ -213,9 +213,9 @@ extension WholeCluster {
             world.schedule(
                 .handOff(machine: loop.address.machine, bootID: process.bootID, report),
                 after: delays.within(5_000...500_000))
-        case .itemsRenewed(let epoch):
+        case .itemsRestamped(let epoch):
             world.schedule(
-                .itemsRenewed(loop.address, epoch: epoch), after: delays.within(5_000...500_000))
+                .itemsRestamped(loop.address, epoch: epoch), after: delays.within(5_000...500_000))
         case .flushedCopies: if !has(.copiesOutliveFlushes) { process.hasFlushedCopies = true }
         case .restartStageEnded(let stage): try noteEnd(of: stage, loop, process)
         case .admitted:

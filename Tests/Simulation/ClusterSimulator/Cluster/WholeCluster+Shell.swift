@@ -199,7 +199,7 @@ extension WholeCluster {
             world.coverage.add(address.isOpen ? .addressesReopened : .addressesClosed)
         case .tableChanged(_, .split): world.coverage.add(.splits)
         case .tableChanged(_, .replicate): world.coverage.add(.replications)
-        case .tableChanged(_, .renew): world.coverage.add(.renewals)
+        case .tableChanged(_, .newEpoch): world.coverage.add(.renewals)
         case .tableChanged(_, .beginHandOff): world.coverage.add(.handOffsBegun)
         case .tableChanged(_, .switchHandOff): world.coverage.add(.handOffsSwitched)
         case .tableChanged(_, .endHandOff): world.coverage.add(.handOffsEnded)

@@ -228,9 +228,9 @@ struct WholeCluster {
                 return
             }
             try step(.handOff(report), on: index)
-        case .itemsRenewed(let loop, let epoch):
+        case .itemsRestamped(let loop, let epoch):
             guard process(loop) != nil, !postponeControl(action, for: loop.machine) else { return }
-            try step(.itemsRenewed(epoch: epoch), on: loop.machine)
+            try step(.itemsRestamped(epoch: epoch), on: loop.machine)
         case .link(let event): try handle(event, action)
         case .replies(let replies): try deliver(replies)
         case .clientFlush(let flush): try ask(flush, action)

@@ -57,7 +57,7 @@ public enum CoverageEvent: Int, CaseIterable, Sendable {
     case flushFloods, keptInMemoryServed, keptOnDiskServed, keptWhileAwayServed, keptItemsDemanded
     // Whole nodes: following the clients.
     case homesChanged, crossingsBegun, crossingsEnded, crossingsBack, membersLostInCrossings
-    case itemsRenewed, renewedKeepingCAS, itemsCrossed
+    case itemsRestamped, renewedKeepingCAS, itemsCrossed
     // Whole nodes: restarts in place.
     case successorsStarted, successorsLate, restartsUnsupported, restartsUnnoticed, killsInRestarts
     case commandsPassedOn, deletesInherited
@@ -104,13 +104,13 @@ extension CoverageEvent {
     /// The events of a cluster that follows its clients.
     public static let following: [CoverageEvent] = [
         .homesChanged, .crossingsBegun, .crossingsEnded, .crossingsBack, .membersLostInCrossings,
-        .itemsRenewed, .renewedKeepingCAS, .itemsCrossed,
+        .itemsRestamped, .renewedKeepingCAS, .itemsCrossed,
     ]
 
     /// Events of a near node and its programs.
     static let near: [CoverageEvent] = [
         .operations, .misses, .copyReads, .copyMessages, .packetsLost, .pauses, .kills,
-        .readLeases, .fetches, .fetchesRefused, .copiesKept, .orders, .commandsQueued, .recalls,
+        .readLeases, .orders, .commandsQueued, .recalls,
         .evictions, .nearFetches, .nearReads, .knownMisses, .ownCopiesReleased, .copiesReleased,
         .releasesOvertaken, .copiesUnprofitable, .directoriesFull, .leasesWithheld,
     ]

@@ -63,11 +63,11 @@ extension WholeCluster {
 
     /// Checks that each process has renewed its items, if it was a member when that became due.
     private func judgeRenewals(demandedBy table: Topology) throws(Finding) {
-        for case (let member, let renewal?) in zip(table.members, Relabelling(table).renewals) {
+        for case (let member, let renewal?) in zip(table.members, Relabelling(table).restampings) {
             guard topologies[renewal.epoch]?.lists(member.id, bootID: member.bootID) == true,
                 let process = nodes.first(where: { $0.id == member.id })?.process,
                 process.bootID == member.bootID,
-                process.shards.contains(where: { $0.shard.renewedEpoch < renewal.epoch })
+                process.shards.contains(where: { $0.shard.restampedEpoch < renewal.epoch })
             else { continue }
             throw Finding(
                 "new positions wait for all renewals",
@@ -104,7 +104,7 @@ extension WholeCluster {
 
     /// Returns the items of a loop's shard by key, if the loop may renew or purge some of them.
     func itemsAtRisk(_ loop: ClusterLoop, _ process: ClusterProcess) -> [(Int, ShardItem)] {
-        guard following.kind != nil, loop.router.mayRenewOrPurge else { return [] }
+        guard following.kind != nil, loop.router.mayRestampOrPurge else { return [] }
         return stride(from: loop.number, to: keys.count, by: Self.shardsPerNode).compactMap { key in
             process.shards[loop.number].item(keys[key], hashes[key], at: loop.clock)
                 .map { (key, $0) }
@@ -142,7 +142,7 @@ extension WholeCluster {
                 throw Finding("a renewal is like a write of what counts", "key-\(key): \(name)")
             }
             world.note("key-\(key) is renewed: \(name)")
-            world.coverage.add(new.cas == old.cas ? .renewedKeepingCAS : .itemsRenewed)
+            world.coverage.add(new.cas == old.cas ? .renewedKeepingCAS : .itemsRestamped)
             ledger.renewed(key, from: old.cas, to: new.cas)
         }
     }

@@ -7,7 +7,7 @@ public import Placement
 public import Primitives
 
 /// A search for the clients' position function.
-public struct ClientLearner {
+public struct HashFinder {
     /// The maximum number of keys searched, which bounds the time of a search.
     public static let keyLimit = 4_096
     /// The evidence that a rule needs: chance gives one of 500 rules this much once in 8,000 tries.
@@ -34,7 +34,7 @@ public struct ClientLearner {
     public static func function(
         explaining keys: [SampledKey], names: [NodeID: [String]]
     ) -> PositionFunction {
-        var learner = ClientLearner(keys: Array(keys.prefix(keyLimit)), names: names)
+        var learner = HashFinder(keys: Array(keys.prefix(keyLimit)), names: names)
         var fit = FunctionFit(.xxh3, learner.keys)
         while learner.rules.count < PositionFunction.ruleLimit, let rule = learner.next(after: fit)
         {

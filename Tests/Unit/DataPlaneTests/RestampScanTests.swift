@@ -3,8 +3,8 @@ import Primitives
 import Storage
 import Testing
 
-/// The renewal of old items before a crossing merges their arcs' records.
-@Suite struct RenewalScanTests {
+/// The restamping of old items before a crossing merges their arcs' records.
+@Suite struct RestampScanTests {
     private let harness = ShardHarness()
     private let floor = Version(epoch: 5, counter: 0)
 
@@ -15,9 +15,9 @@ import Testing
         )?.attributes.version
     }
 
-    private func renew(notBefore: (KeyHash) -> Version? = { _ in .lowest }) {
+    private func restamp(notBefore: (KeyHash) -> Version? = { _ in .lowest }) {
         if harness.shard.epoch < 5 { harness.shard.adopt(epoch: 5) }
-        var (scan, isDone) = (RenewalScan(), false)
+        var (scan, isDone) = (RestampScan(), false)
         while !isDone {
             isDone = scan.step(in: &harness.shard, below: floor, at: harness.now.instant) {
                 notBefore($1)
@@ -28,11 +28,11 @@ import Testing
     @Test func everyValidItemIsRenewedOnce() {
         let keys = (0..<2_000).map { "k\($0)" }
         for key in keys { #expect(harness.run("set \(key) 7 100 1\r\nx\r\n") == "STORED\r\n") }
-        renew()
+        restamp()
         let versions = keys.compactMap(version)
         #expect(versions.count { $0 > floor } == keys.count)
         #expect(harness.run("mg k9 v f t\r\n") == "VA 1 f7 t100\r\nx\r\n")
-        renew()
+        restamp()
         #expect(keys.compactMap(version) == versions)
     }
 
@@ -42,7 +42,7 @@ import Testing
         }
         harness.shard.flush(Array("fl".utf8))
         let before = ["foreign", "outdated"].map(version)
-        renew { $0 == hash("foreign") ? nil : $0 == hash("outdated") ? floor : .lowest }
+        restamp { $0 == hash("foreign") ? nil : $0 == hash("outdated") ? floor : .lowest }
         #expect(["foreign", "outdated"].map(version) == before && version("flushed") == nil)
     }
 
@@ -51,7 +51,7 @@ import Testing
         let (sessions, session) = harness.sessions()
         #expect(harness.answerFetch("held", sessions, session: session) != nil)
         let (held, token) = (harness.run("gets held\r\n"), try #require(version("filled")))
-        renew()
+        restamp()
         #expect(try #require(version("held")) > floor && harness.run("gets held\r\n") == held)
         #expect(try #require(version("filled")) > floor)
         #expect(harness.run("ms filled 1 C\(token.value)\r\ny\r\n") == "HD\r\n")

@@ -4,12 +4,12 @@ import Coherence
 public import Primitives
 import Storage
 
-/// An incremental scan that renews the valid items below a version.
+/// An incremental scan that restamps the valid items below a version.
 ///
 /// An item is changed in place, so its CAS rises once, as after a write. The scan cannot make an
-/// invalid item valid: it renews only what may be served now, and any later flush or change of
+/// invalid item valid: it restamps only what may be served now, and any later flush or change of
 /// owner invalidates the new version too.
-public struct RenewalScan {
+public struct RestampScan {
     /// The number of buckets scanned per step, about 150 items; the shard is locked meanwhile.
     private static let bucketsPerStep = 32
 
@@ -23,7 +23,7 @@ public struct RenewalScan {
     ///
     /// - Parameters:
     ///   - shard: The shard, which must issue versions at or above `floor`.
-    ///   - floor: The lowest version that needs no renewal.
+    ///   - floor: The lowest version that needs no restamping.
     ///   - now: The current time.
     ///   - notBefore: Returns a key's lowest valid version, or nil if this node may not serve it.
     /// - Returns: True once the whole shard has been scanned.
@@ -41,12 +41,12 @@ public struct RenewalScan {
             old.append((Array(key), hash))
             return true
         }
-        for (key, hash) in old { Self.renew(key.span.bytes, hash, in: &shard, at: now) }
+        for (key, hash) in old { Self.restamp(key.span.bytes, hash, in: &shard, at: now) }
         hold = bucket < shard.store.scanEnd ? shard.store.scanHold : nil
         return hold == nil
     }
 
-    private static func renew(
+    private static func restamp(
         _ key: RawSpan, _ hash: KeyHash, in shard: inout ShardInstance, at now: Instant
     ) {
         guard let item = shard.store.find(key, hash: hash, at: now, notBefore: .lowest) else {

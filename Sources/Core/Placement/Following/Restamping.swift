@@ -4,7 +4,7 @@
 public import Primitives
 
 /// The work that lets an owner keep its items when its arc records are merged.
-public struct Renewal: Equatable, Sendable {
+public struct Restamping: Equatable, Sendable {
     /// The minimum version of the merged record; valid items below it need a new version.
     public let floor: Version
     /// The latest epoch in which one of the owner's records changed.
@@ -12,7 +12,8 @@ public struct Renewal: Equatable, Sendable {
     /// A scan counts only if it ran under the table of this epoch or a later one.
     public let epoch: UInt64
 
-    /// Creates the renewal for an owner's records, or returns nil if merging invalidates no item.
+    /// Creates the restamping for an owner's records, or returns nil if merging invalidates no
+    /// item.
     init?(_ records: [ArcRecord]) {
         guard let floor = records.map(\.minVersion).max(),
             records.contains(where: { $0.minVersion < floor })
@@ -33,7 +34,7 @@ extension ArcRecord {
         merged.minVersion = records.reduce(merged.minVersion) { max($0, $1.minVersion) }
         merged.epoch = records.reduce(merged.epoch) { max($0, $1.epoch) }
         // A minimum version from the record's own epoch means that the owner started empty then,
-        // and owed deletes spare the items of such arcs. Renewed items are older than that.
+        // and owed deletes spare the items of such arcs. Restamped items are older than that.
         merged.epoch = max(merged.epoch, merged.minVersion.value >> Version.counterBits + 1)
         return merged
     }

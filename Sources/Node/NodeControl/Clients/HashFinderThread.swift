@@ -7,7 +7,7 @@ internal import Primitives
 internal import Synchronization
 
 /// The thread of the leader's ``ClientObserver``, which ends when the node stops leading.
-final class LearnerThread: Sendable {
+final class HashFinderThread: Sendable {
     /// The input of one step.
     struct Job: Sendable {
         var samples: [(member: NodeID, sample: ClientSample)]

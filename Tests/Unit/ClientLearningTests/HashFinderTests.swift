@@ -6,7 +6,7 @@ import Testing
 
 @testable import ClientLearning
 
-@Suite struct ClientLearnerTests {
+@Suite struct HashFinderTests {
     /// Returns the different keys among `count` requests of each client that reach a node.
     private func keys(_ clients: [GeneratedClient], each count: Int) -> [SampledKey] {
         var random = SeededGenerator(seed: 3)
@@ -25,7 +25,7 @@ import Testing
         for node in 0..<20 {
             names[LearningCluster.id(node)] = [GeneratedClient.name(of: node), "other\(node):1"]
         }
-        return ClientLearner.function(explaining: keys, names: names)
+        return HashFinder.function(explaining: keys, names: names)
     }
 
     private func view(_ nodes: Int) -> ClusterView {
@@ -53,7 +53,7 @@ import Testing
                 SampledKey(
                     Array($0[0]), at: NodeID(UInt64(String(decoding: $0[1], as: UTF8.self)) ?? 0))
             }
-            let found = ClientLearner.function(explaining: keys, names: names)
+            let found = HashFinder.function(explaining: keys, names: names)
             if rule.isRingLike {
                 rings += 1
                 recognizedRings += found.rules.count
