@@ -36,7 +36,7 @@ extension ControlPlaneInstance {
         var request = LeaseRequest(
             clock: now.nanoseconds, bootID: identity.bootID, installedEpoch: installedEpoch,
             settledEpoch: settled.epoch, mayVote: hasDisk && !identity.isVoteVoid,
-            knownFlush: knownFlush, sweptFlush: min(sweptFlush, knownFlush),
+            knownFlush: flushing.known, sweptFlush: min(flushing.swept, flushing.known),
             willVote: hasDisk && identity.isVoteVoid, restampedEpoch: restampedEpoch)
         restart.report(in: &request, at: now)
         guard leader != id else { return receive(request, from: id, at: now, &effects) }
@@ -53,9 +53,9 @@ extension ControlPlaneInstance {
     mutating func installed(
         _ epoch: UInt64, _ flush: UInt64, at now: Instant, _ effects: inout [Effect]
     ) {
-        guard epoch > installedEpoch || flush > knownFlush else { return }
+        guard epoch > installedEpoch || flush > flushing.known else { return }
         installedEpoch = max(installedEpoch, epoch)
-        knownFlush = max(knownFlush, flush)
+        flushing.known = max(flushing.known, flush)
         continueReopening(&effects)
         if servableEpoch != lease.settled {
             lease.settled = servableEpoch
@@ -81,7 +81,7 @@ extension ControlPlaneInstance {
         reopening.commitIndex = reopening.commitIndex ?? response.commitIndex
         continueReopening(&effects)
         settled.learn(response.settledEpoch)
-        sweptEverywhere = max(sweptEverywhere, response.sweptFlush)
+        flushing.sweptEverywhere = max(flushing.sweptEverywhere, response.sweptFlush)
         finishSpreading(response, at: now, &effects)
         var next = lease
         next.settled = servableEpoch
@@ -126,7 +126,7 @@ extension ControlPlaneInstance {
         if promise.flush == nil, appliedIndex >= promise.index {
             promise.flush = state.flushes.newest
         }
-        guard let flush = promise.flush, knownFlush >= flush else {
+        guard let flush = promise.flush, flushing.known >= flush else {
             promisedLease = promise
             return
         }

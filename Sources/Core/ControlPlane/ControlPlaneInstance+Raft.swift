@@ -163,11 +163,11 @@ extension ControlPlaneInstance {
                 leaderState = LeaderState(at: now, earlierLeases: settings.leaseOfLeader)
                 leaderState?.inheritedIndex = raft.lastIndex
             }
-            if lockClock?.term != status.term { beginLockClock(in: status.term, at: now) }
+            if locking.clock?.term != status.term { beginLockClock(in: status.term, at: now) }
         } else {
             leaderState = nil
-            lockClock = nil
-            renewals = [:]
+            locking.clock = nil
+            locking.renewals = [:]
             tickets.removeAll { ticket in
                 if case .lease = ticket.kind { true } else { false }
             }

@@ -16,7 +16,8 @@ extension ControlPlaneInstance {
         }
         if case .lock(let request) = request { return take(request, ticket, at: now, &effects) }
         guard let topology = state.topology else { return refuse(.noCluster) }
-        let underWay = tickets.count + pending.count + spreading.count + flushes.waiting.count
+        let underWay =
+            tickets.count + pending.count + spreading.count + flushing.queue.waiting.count
         guard underWay < settings.requestLimit else { return refuse(.busy) }
         let command: Command
         switch request {

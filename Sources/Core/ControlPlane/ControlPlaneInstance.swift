@@ -132,16 +132,8 @@ public struct ControlPlaneInstance: Sendable {
     /// True while applying entries that were delayed by a slow disk and may be out of date.
     var appliesLate = false
     var isDraining = false
-    /// The time at which this process's disk failed.
-    var gaveUpVoteAt: Instant?
-    /// A configuration that lists this server as a voter, although the leader says it no longer is.
-    var outdatedConfiguration: RaftInstance.Configuration?
-    /// The log index that this server must apply before it may vote; nil until a leader has
-    /// confirmed that this server is not a voter.
-    var catchesUpTo: UInt64?
-    /// The number of disk writes that must finish before this server may vote again; nil if it is
-    /// not waiting for any.
-    var writesUntilTrust: Int?
+    /// The steps by which this server loses and regains its vote with its disk.
+    var trust = DiskTrust()
     /// The index of the last entry applied to ``state``.
     var appliedIndex: UInt64
     /// The last reported status of each member.
@@ -164,11 +156,9 @@ public struct ControlPlaneInstance: Sendable {
     var handOffs = HandOffScheduler()
     /// The load of all nodes, used while this node is the leader.
     var heat = LoadBalancer()
-    /// The leader's lock timers, and the renewals that wait for a quorum.
-    var lockClock: LockClock?
-    var renewals: [UInt64: (from: NodeID, LockRenewal)] = [:]
-    /// The lock requests of this node's clients.
-    var pendingLocks = PendingLockRequests()
+    var locking = LockState()
+    var flushing = FlushProgress()
+
     var askAt: Instant
     var nextTicket: UInt64 = 1
     var tickets: [Ticket] = []
@@ -177,14 +167,6 @@ public struct ControlPlaneInstance: Sendable {
     var recentOutcomes: [(term: UInt64, index: UInt64, outcome: Outcome)] = []
     /// Committed flushes that are not answered until every owner has learned of them.
     var spreading: [SpreadingRequest] = []
-    /// Prefix flushes queued behind the batch in flight.
-    var flushes = FlushQueue()
-    /// The latest prefix flush whose items have been removed on this node, and on all members.
-    var (sweptFlush, sweptEverywhere): (UInt64, UInt64) = (0, 0)
-    /// All of this node's shards know the prefix flushes up to this number.
-    var knownFlush: UInt64
-    /// The number of times that this node may have missed flushes; see ``ClusterFlushes/gaps``.
-    var flushGaps: UInt64 = 0
     /// The epoch of the latest restamping that this node's shards have completed.
     var restampedEpoch: UInt64 = 0
     var leaving: Leaving?
@@ -227,7 +209,7 @@ public struct ControlPlaneInstance: Sendable {
         var member = member
         member.protocolVersion = settings.protocolVersion
         self.member = member
-        self.knownFlush = knownFlush
+        flushing.known = knownFlush
         leaselessSince = now
         self.start = start
         self.settings = settings
@@ -264,7 +246,7 @@ public struct ControlPlaneInstance: Sendable {
         askAt = now
         // The inherited items may have missed a flush that the log no longer lists, if the previous
         // process died before its shards saw that flush.
-        if member.heirOf != 0, state.flushes.forgotten > knownFlush { flushGaps = 1 }
+        if member.heirOf != 0, state.flushes.forgotten > knownFlush { flushing.gaps = 1 }
         lease.isReopening = !member.isNear
         effects.append(.leaseChanged(lease))
         if let topology = state.topology {
@@ -359,8 +341,8 @@ extension ControlPlaneInstance {
         if isUnderWay { return Instant(nanoseconds: .min) }
         var next = min(swim.nextDeadline, raft.nextDeadline, askAt)
         if lease.end.nanoseconds > 0 { next = min(next, lease.end) }
-        next = min(next, pendingLocks.nextDeadline, lockClock?.nextLook ?? next)
-        if !flushes.waiting.isEmpty { next = min(next, flushes.next) }
+        next = min(next, locking.requests.nextDeadline, locking.clock?.nextLook ?? next)
+        if !flushing.queue.waiting.isEmpty { next = min(next, flushing.queue.next) }
         return next
     }
 

@@ -66,12 +66,14 @@ import Testing
         cluster.empty(victim)
         try cluster.start(victim, .join([SWIMInstance.Address("\(leader):21211")]), bootID: 2)
         cluster.nodes[victim]?.persists = false
-        for _ in 0..<4_000 where cluster[victim].instance.writesUntilTrust == nil {
+        for _ in 0..<4_000 where cluster[victim].instance.trust.writesUntilTrust == nil {
             cluster.finishOneWrite(on: victim)
-            if cluster[victim].instance.writesUntilTrust == nil { cluster.run(milliseconds: 1) }
+            if cluster[victim].instance.trust.writesUntilTrust == nil {
+                cluster.run(milliseconds: 1)
+            }
         }
         cluster.run(milliseconds: 1_000)
-        #expect(cluster[victim].instance.writesUntilTrust != nil, "it has the log")
+        #expect(cluster[victim].instance.trust.writesUntilTrust != nil, "it has the log")
         #expect(cluster[victim].instance.identity.isVoteVoid)
         #expect(!cluster[leader].instance.raft.configuration.voters.contains(id))
         cluster.finishWrites(on: victim)

@@ -181,7 +181,7 @@ import Testing
         cluster.run(milliseconds: 200)
         #expect(flushes(cluster) == ["a:", "b:"])
         #expect(cluster["c"].instance.appliedIndex > number)
-        #expect(cluster["c"].instance.flushGaps == 0, "all that it has would be void")
+        #expect(cluster["c"].instance.flushing.gaps == 0, "all that it has would be void")
     }
 
     @Test func aFullMemoryIsAnError() throws {
@@ -229,10 +229,10 @@ import Testing
         let former = try CoordinatorState(
             snapshot: Array(snapshot.protobuf.dropLast(fields.bytes.count)), at: applied + 50)
         c.noteFlushGap(before: former.flushes)
-        #expect(c.flushGaps == 1 && c.knownFlushes.gaps == 1)
+        #expect(c.flushing.gaps == 1 && c.knownFlushes.gaps == 1)
         // A node that has applied every entry covered by the snapshot has missed nothing.
         c.noteFlushGap(before: FlushMemory(forgottenThrough: applied))
-        #expect(c.flushGaps == 1)
+        #expect(c.flushing.gaps == 1)
         // A lease from that leader is valid once all entries committed before it have been applied.
         cluster.isolated = ["c"]
         cluster.run(milliseconds: 2_500)

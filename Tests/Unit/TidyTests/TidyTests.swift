@@ -41,18 +41,24 @@ import Testing
         #expect(TypeSizes.violations(in: Repository.files) == [])
     }
 
-    @Test func aTypeIsCountedWithItsExtensions() {
-        func file(_ head: String, lines: Int) -> SourceFile {
-            let body = String(repeating: "    func f() {}\n", count: lines - 2)
-            return SourceFile(
-                path: "Sources/Core/Routing/A.swift", text: "\(head) {\n\(body)}\nlet x = 1")
+    @Test func onlyStoredPropertiesCount() {
+        func violations(_ count: Int, larger: [String: Int] = [:]) -> [String] {
+            let text = """
+                public struct A: ~Copyable {
+                    static let limit = 1
+                    var (a, b): (Int, Int) = (0, 0)
+                    var sum: Int { a + b }
+                    func f() {
+                        let local = 1
+                    }
+                \(String(repeating: "    private(set) var c = [1, 2]\n", count: count - 2))}
+                """
+            let file = SourceFile(path: "Sources/Core/Routing/A.swift", text: text)
+            return TypeSizes.violations(in: [file], larger: larger)
         }
-        let files = [
-            file("public struct A: ~Copyable", lines: 400), file("extension A", lines: 400),
-        ]
-        #expect(TypeSizes.violations(in: files + [file("enum B", lines: 800)]) == [])
-        let more = TypeSizes.violations(in: files + [file("extension A", lines: 2)])
-        #expect(more == ["Routing.A: 802 lines, at most 800"])
+        #expect(violations(20) == [] && violations(30, larger: ["Routing.A": 30]) == [])
+        #expect(violations(21) == ["Routing.A: 21 stored properties, but its limit is 20"])
+        #expect(violations(29, larger: ["Routing.A": 30]).count == 1)
     }
 
     /// A scan that reads nothing would find nothing wrong.

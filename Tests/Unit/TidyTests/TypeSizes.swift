@@ -1,39 +1,75 @@
-/// The sizes of types, each with all its extensions in its module.
+/// The number of stored properties of each type: the state that a reader must keep in mind.
 enum TypeSizes {
-    /// Lines that a type may have: one that is longer is two types.
-    static let lineLimit = 800
-    /// Types that may have more: state machines that follow a paper or a protocol, and the threads.
-    static let largerLimits = [
-        "RaftInstance": 3_200, "ControlPlaneInstance": 3_200, "SWIMInstance": 2_500,
-        "ShardInstance": 2_500, "Store": 2_200, "DataLoop": 3_000, "ControlThread": 2_000,
-        "LoopClients": 1_200, "ServerAnswer": 900,
-        // The rules for copies, flushes and reply order of every command, which the simulator runs.
-        "ClusterRouter": 1_450,
+    /// The stored properties that a type may have; one with more is two types.
+    static let propertyLimit = 20
+    /// The types that have more. These numbers may only be lowered.
+    static let largerLimits: [String: Int] = [
+        "CacheNode.DataLoop": 30,
+        "CacheNode.NodeConfiguration": 48,
+        "CacheNode.NodeShared": 35,
+        "Console.WhyAnswer": 26,
+        "ControlPlane.ControlPlaneInstance": 49,
+        "ControlPlane.ControlPlaneSettings": 31,
+        "DataPlane.HandOffSource": 24,
+        "DataPlane.ShardCounters": 21,
+        "DataPlane.ShardInstance": 23,
+        "LoadGenerator.LoadSettings": 27,
+        "LoadGenerator.LoadWorker": 31,
+        "NodeControl.ClusterMetrics": 21,
+        "NodeControl.ClusterShared": 27,
+        "NodeControl.ControlThread": 35,
+        "Raft.RaftInstance": 22,
+        "Routing.ClusterRouter": 24,
+        "Routing.ReplyQueue": 24,
+        "SWIM.SWIMInstance": 42,
+        "Storage.Store": 34,
+        "Storage.StoreStatistics": 22,
+        "kiln.ClusterOptions": 22,
+        "kiln.LoadOptions": 21,
     ]
 
-    /// Returns the types of `files` that have too many lines, each as `module.type: why`.
-    static func violations(in files: [SourceFile]) -> [String] {
-        var counts: [[String]: Int] = [:]
+    /// Returns the top-level types of `files` that break their limit, each as `module.type: why`.
+    ///
+    /// A larger limit must be exact, so that a property that was removed cannot come back.
+    static func violations(in files: [SourceFile], larger: [String: Int] = largerLimits) -> [String]
+    {
+        var counts: [String: Int] = [:]
         for file in files where file.isSwift {
             guard let module = file.module else { continue }
             var type: String?
             for line in file.codeLines {
                 type = type ?? declared(in: line)
-                if let type { counts[[module, type], default: 0] += 1 }
+                if let type {
+                    counts["\(module).\(type)", default: 0] += storedProperties(in: line)
+                }
                 if line.hasSuffix("}") && !line.hasPrefix(" ") { type = nil }
             }
         }
         return counts.compactMap { name, count in
-            let limit = largerLimits[name[1]] ?? lineLimit
-            return count > limit ? "\(name[0]).\(name[1]): \(count) lines, at most \(limit)" : nil
+            let isRight = larger[name].map { $0 == count } ?? (count <= propertyLimit)
+            let limit = larger[name] ?? propertyLimit
+            return isRight ? nil : "\(name): \(count) stored properties, but its limit is \(limit)"
         }.sorted()
     }
 
-    /// Returns the type that a line begins or extends, unless it lies within another one.
+    /// Returns the type that a line begins, unless it lies within another one.
     private static func declared(in line: String) -> String? {
         guard !line.hasPrefix(" ") else { return nil }
         let words = line.split { !$0.isLetter && !$0.isNumber }
-        let place = words.firstIndex { ["struct", "class", "enum", "extension"].contains($0) }
+        let place = words.firstIndex { ["struct", "class"].contains($0) }
         return place.flatMap { words.dropFirst($0 + 1).first }.map(String.init)
+    }
+
+    /// Returns the number of stored properties that a line of a top-level type declares.
+    private static func storedProperties(in line: String) -> Int {
+        guard line.prefix(while: { $0 == " " }).count == 4 else { return 0 }
+        let words = line.split(separator: " ")
+        guard let place = words.firstIndex(where: { $0 == "let" || $0 == "var" }),
+            !words[..<place].contains("static")
+        else { return 0 }
+        let declaration = words[(place + 1)...].joined(separator: " ")
+        let isComputed = declaration.prefix { $0 != "=" }.contains("{")
+        let names = declaration.prefix { $0 != ":" && $0 != "=" }
+        return isComputed ? 0 : names.count { $0 == "," } + 1
     }
 }

@@ -193,15 +193,15 @@ public struct OwnRestart: Sendable {
 
     /// Returns true if no flush or lock withdrawal of a client that has gone is still unsent.
     private static func isIdle(_ node: ControlPlaneInstance) -> Bool {
-        node.flushes.waiting.isEmpty
-            && !node.pendingLocks.orphanedLocks.contains(where: node.isStillThere)
+        node.flushing.queue.waiting.isEmpty
+            && !node.locking.requests.orphanedLocks.contains(where: node.isStillThere)
     }
 
     private static func takeSnapshot(
         _ node: inout ControlPlaneInstance, at now: Instant, _ effects: inout Effects
     ) {
         node.restart.hasSnapshot = true
-        guard node.gaveUpVoteAt == nil else { return }
+        guard node.trust.gaveUpVoteAt == nil else { return }
         node.stepRaft(
             .snapshotTaken(index: node.appliedIndex, data: node.state.protobuf), at: now, &effects)
     }
@@ -216,7 +216,7 @@ public struct OwnRestart: Sendable {
             identity: node.identity, leader: node.raft.leader, settledEpoch: node.settled.epoch,
             wasServing: node.restart.wasServing)
         record.identity.incarnation = node.swim.myself.incarnation
-        if !node.hasDisk && node.gaveUpVoteAt == nil {
+        if !node.hasDisk && node.trust.gaveUpVoteAt == nil {
             let raft = node.raft
             let entries = (raft.snapshot.index..<raft.lastIndex).compactMap {
                 raft.entry(at: $0 + 1)

@@ -19,8 +19,8 @@ import Raft
 extension ControlPlaneInstance {
     /// Records the leader's confirmation that this process is not a voter as of `commitIndex`.
     mutating func hasNoVote(asOf commitIndex: UInt64) {
-        guard identity.isVoteVoid, catchesUpTo == nil else { return }
-        catchesUpTo = commitIndex
+        guard identity.isVoteVoid, trust.catchesUpTo == nil else { return }
+        trust.catchesUpTo = commitIndex
     }
 
     /// Starts restoring this node's right to vote once the log on disk has caught up.
@@ -29,13 +29,14 @@ extension ControlPlaneInstance {
     /// commit index may be far ahead of a slow disk, and after a restart the node would then vote
     /// with an incomplete log.
     mutating func trustLogIfCaughtUp(at now: Instant, _ effects: inout [Effect]) {
-        guard identity.isVoteVoid, writesUntilTrust == nil, let catchesUpTo,
+        guard identity.isVoteVoid, trust.writesUntilTrust == nil,
+            let catchesUpTo = trust.catchesUpTo,
             appliedIndex >= catchesUpTo
         else { return }
         guard hasDisk else { return identity.isVoteVoid = false }
         if writesInFlight == 0 { writeBegan = now }
         writesInFlight += 1
-        writesUntilTrust = writesInFlight
+        trust.writesUntilTrust = writesInFlight
         effects.append(.remember(storedIdentity))
         // The caller does not report when an identity write finishes, so follow it with a Raft
         // write, whose completion is reported.
@@ -45,8 +46,8 @@ extension ControlPlaneInstance {
     /// Counts a completed disk write, and restores the right to vote once all required writes have
     /// finished.
     mutating func noteWriteForTrust(at now: Instant) {
-        guard let writes = writesUntilTrust else { return }
-        writesUntilTrust = writes > 1 ? writes - 1 : nil
+        guard let writes = trust.writesUntilTrust else { return }
+        trust.writesUntilTrust = writes > 1 ? writes - 1 : nil
         guard writes == 1 else { return }
         identity.isVoteVoid = false
         // The leader may be waiting to hear that this node can vote.
@@ -56,13 +57,13 @@ extension ControlPlaneInstance {
     /// The identity to store on disk.
     var storedIdentity: Identity {
         var stored = identity
-        if writesUntilTrust != nil { stored.isVoteVoid = false }
+        if trust.writesUntilTrust != nil { stored.isVoteVoid = false }
         return stored
     }
 
     /// Returns true if a message may be sent while this node is barred from voting.
     func isFitForVoid(_ message: RaftInstance.Message) -> Bool {
-        guard catchesUpTo != nil else { return false }
+        guard trust.catchesUpTo != nil else { return false }
         switch message.body {
         case .preVoteRequest, .preVoteResponse, .voteRequest, .voteResponse, .timeoutNow:
             return false

@@ -21,15 +21,16 @@ extension ControlPlaneInstance {
         }
         var isNew = false
         if case .acquire = request.action { isNew = true }
-        guard pendingLocks.jobs.count < settings.lockRequestLimit, !(isNew && decidesNothing) else {
+        guard locking.requests.jobs.count < settings.lockRequestLimit, !(isNew && decidesNothing)
+        else {
             return effects.append(.answered(ticket: ticket, .refused(.busy)))
         }
-        let number = pendingLocks.nextRequest()
+        let number = locking.requests.nextRequest()
         var waitEnd = now
         if case .acquire(_, _, let milliseconds) = request.action {
             waitEnd = now.advanced(by: .milliseconds(milliseconds))
         }
-        pendingLocks.add(
+        locking.requests.add(
             LockJob(
                 ticket: ticket, request: request,
                 caller: LockCaller(
@@ -43,10 +44,10 @@ extension ControlPlaneInstance {
 
     /// Cancels the request of a client that has disconnected.
     mutating func abandon(_ ticket: UInt64, at now: Instant, _ effects: inout [Effect]) {
-        if let job = pendingLocks.jobs.first(where: { $0.ticket == ticket }) {
-            pendingLocks[job.caller.request] = nil
+        if let job = locking.requests.jobs.first(where: { $0.ticket == ticket }) {
+            locking.requests[job.caller.request] = nil
             takeBack(job, at: now, &effects)
-        } else if let grant = pendingLocks.takeGrant(ticket) {
+        } else if let grant = locking.requests.takeGrant(ticket) {
             takeBack(grant.name, grant.caller, at: now, &effects)
         }
     }
@@ -55,12 +56,12 @@ extension ControlPlaneInstance {
     private mutating func sendToLeader(
         _ number: UInt64, at now: Instant, _ effects: inout [Effect]
     ) {
-        guard let job = pendingLocks[number] else { return }
+        guard let job = locking.requests[number] else { return }
         guard let leader = raft.leader else {
-            pendingLocks[number]?.phase = .asking(again: now.advanced(by: .milliseconds(20)))
+            locking.requests[number]?.phase = .asking(again: now.advanced(by: .milliseconds(20)))
             return
         }
-        pendingLocks[number]?.phase = .asking(again: now.advanced(by: .milliseconds(500)))
+        locking.requests[number]?.phase = .asking(again: now.advanced(by: .milliseconds(500)))
         if let renewal = renewal(for: job) {
             guard leader != id else { return receive(renewal, from: id, at: now, &effects) }
             return send(.lockRenewal(renewal), to: leader, &effects)
@@ -107,16 +108,16 @@ extension ControlPlaneInstance {
     ) {
         if case .appended = outcome { return }
         let number = ticket & ~Self.lockTicket
-        guard case .asking = pendingLocks[number]?.phase else { return }
-        pendingLocks[number]?.phase = .asking(again: now.advanced(by: .milliseconds(20)))
+        guard case .asking = locking.requests[number]?.phase else { return }
+        locking.requests[number]?.phase = .asking(again: now.advanced(by: .milliseconds(20)))
     }
 
     /// Retries or times out pending lock requests, and expires overdue locks if this node is the
     /// leader.
     mutating func continueLocks(at now: Instant, _ effects: inout [Effect]) {
         endLocks(at: now, &effects)
-        guard pendingLocks.nextDeadline <= now else { return }
-        for job in pendingLocks.jobs where job.deadline <= now {
+        guard locking.requests.nextDeadline <= now else { return }
+        for job in locking.requests.jobs where job.deadline <= now {
             let number = job.caller.request
             if job.phase == .queued {
                 let answer: Answer = raft.leader == nil ? .refused(.noLeader) : .lock(.taken)
@@ -136,8 +137,10 @@ extension ControlPlaneInstance {
     private mutating func finish(
         _ job: LockJob, _ answer: Answer, _ effects: inout [Effect]
     ) {
-        pendingLocks[job.caller.request] = nil
-        if case .acquire = job.request.action, case .lock(.held) = answer { pendingLocks.note(job) }
+        locking.requests[job.caller.request] = nil
+        if case .acquire = job.request.action, case .lock(.held) = answer {
+            locking.requests.note(job)
+        }
         effects.append(.answered(ticket: job.ticket, answer))
     }
 
@@ -154,16 +157,16 @@ extension ControlPlaneInstance {
     private mutating func takeBack(
         _ name: [UInt8], _ caller: LockCaller, at now: Instant, _ effects: inout [Effect]
     ) {
-        pendingLocks.takeBack(name, caller, at: now)
+        locking.requests.takeBack(name, caller, at: now)
         clearOrphanedLocks(at: now, &effects)
     }
 
     private mutating func clearOrphanedLocks(at now: Instant, _ effects: inout [Effect]) {
-        let due = pendingLocks.orphanedLocks.filter { $0.tryAt <= now }
+        let due = locking.requests.orphanedLocks.filter { $0.tryAt <= now }
         guard !due.isEmpty else { return }
-        pendingLocks.orphanedLocks.removeAll { $0.tryAt <= now }
+        locking.requests.orphanedLocks.removeAll { $0.tryAt <= now }
         for orphan in due where isStillThere(orphan) {
-            pendingLocks.orphanedLocks.append(
+            locking.requests.orphanedLocks.append(
                 PendingLockRequests.OrphanedLock(
                     name: orphan.name, caller: orphan.caller,
                     tryAt: now.advanced(by: .milliseconds(500))))
@@ -210,7 +213,7 @@ extension ControlPlaneInstance {
         if case .acquire(let name, _, _) = command, case .granted(let token) = outcome {
             return deliverGrant(token, of: name, to: caller, at: now, &effects)
         }
-        guard let job = pendingLocks[caller.request] else {
+        guard let job = locking.requests[caller.request] else {
             // The client has disconnected, or this is a duplicate of a request already answered.
             guard case .acquire(let name, _, _) = command, outcome == .queued else { return }
             return takeBack(name, caller, at: now, &effects)
@@ -222,7 +225,7 @@ extension ControlPlaneInstance {
         case .granted: break
         case .repeated(let token):
             deliverGrant(token, of: job.request.name, to: caller, at: now, &effects)
-        case .queued: pendingLocks[caller.request]?.phase = .queued
+        case .queued: locking.requests[caller.request]?.phase = .queued
         case .held: finish(job, .lock(.taken), &effects)
         case .done:
             if case .renew(let token, _) = job.request.action {
@@ -233,8 +236,8 @@ extension ControlPlaneInstance {
         case .notFound: finish(job, job.isUncertain ? .unknown : .lock(.notFound), &effects)
         case .otherToken: finish(job, job.isUncertain ? .unknown : .lock(.otherToken), &effects)
         case .stranger:
-            pendingLocks[caller.request]?.refusal = .noCluster
-            pendingLocks[caller.request]?.phase = .asking(
+            locking.requests[caller.request]?.refusal = .noCluster
+            locking.requests[caller.request]?.phase = .asking(
                 again: now.advanced(by: .milliseconds(50)))
         case .tooMany: finish(job, .lock(.tooMany), &effects)
         case .impossible: finish(job, .unchanged(.impossible), &effects)
@@ -253,12 +256,12 @@ extension ControlPlaneInstance {
         case (.renewed, .renew(let token, _)):
             finish(job, .lock(.held(token: token)), &effects)
         case (.needsEntry, _):
-            pendingLocks[number]?.needsEntry = true
+            locking.requests[number]?.needsEntry = true
             sendToLeader(number, at: now, &effects)
         case (.notFound, .acquire), (.otherToken, .acquire):
             // The lock expired before this node learned of the grant, so the client keeps waiting.
-            pendingLocks[number]?.unconfirmed = nil
-            pendingLocks[number]?.decisionDeadline = max(job.decisionDeadline, job.waitEnd)
+            locking.requests[number]?.unconfirmed = nil
+            locking.requests[number]?.decisionDeadline = max(job.decisionDeadline, job.waitEnd)
             sendToLeader(number, at: now, &effects)
         case (.notFound, _): finish(job, .lock(.notFound), &effects)
         case (.otherToken, _): finish(job, .lock(.otherToken), &effects)
@@ -271,7 +274,7 @@ extension ControlPlaneInstance {
         _ token: UInt64, of name: [UInt8], to caller: LockCaller, at now: Instant,
         _ effects: inout [Effect]
     ) {
-        guard let job = pendingLocks[caller.request] else {
+        guard let job = locking.requests[caller.request] else {
             return takeBack(name, caller, at: now, &effects)
         }
         // After a partition or a disk stall, the granted lock may have expired long ago, so ask the
@@ -280,8 +283,8 @@ extension ControlPlaneInstance {
             return finish(job, .lock(.held(token: token)), &effects)
         }
         let decisionDeadline = now.advanced(by: lockPatience)
-        pendingLocks[caller.request]?.unconfirmed = token
-        pendingLocks[caller.request]?.decisionDeadline = decisionDeadline
+        locking.requests[caller.request]?.unconfirmed = token
+        locking.requests[caller.request]?.decisionDeadline = decisionDeadline
         sendToLeader(caller.request, at: now, &effects)
     }
 
@@ -289,18 +292,19 @@ extension ControlPlaneInstance {
     /// the locks' queues.
     mutating func reviewLocks(hasSkippedEntries: Bool, at now: Instant, _ effects: inout [Effect]) {
         let decisionDeadline = now.advanced(by: lockPatience)
-        for job in pendingLocks.jobs {
+        for job in locking.requests.jobs {
             let (name, caller) = (job.request.name, job.caller)
-            if hasSkippedEntries { pendingLocks[caller.request]?.isUncertain = true }
+            if hasSkippedEntries { locking.requests[caller.request]?.isUncertain = true }
             guard case .acquire = job.request.action, job.unconfirmed == nil else { continue }
             let lock = state.locks.lock(name)
             if let lock, lock.holder.caller == caller {
                 deliverGrant(lock.token, of: name, to: caller, at: now, &effects)
             } else if lock?.waiters.contains(where: { $0.caller == caller }) == true {
-                pendingLocks[caller.request]?.phase = .queued
+                locking.requests[caller.request]?.phase = .queued
             } else if job.phase == .queued {
-                pendingLocks[caller.request]?.phase = .asking(again: now)
-                pendingLocks[caller.request]?.decisionDeadline = max(decisionDeadline, job.waitEnd)
+                locking.requests[caller.request]?.phase = .asking(again: now)
+                locking.requests[caller.request]?.decisionDeadline = max(
+                    decisionDeadline, job.waitEnd)
             }
         }
     }

@@ -36,18 +36,20 @@ extension ControlPlaneInstance {
     mutating func flush(
         _ prefix: [UInt8], _ ticket: UInt64, at now: Instant, _ effects: inout [Effect]
     ) {
-        flushes.waiting.append(FlushQueue.Job(prefix: prefix, ticket: ticket))
+        flushing.queue.waiting.append(FlushQueue.Job(prefix: prefix, ticket: ticket))
         proposeFlushes(at: now, &effects)
     }
 
     /// Proposes the queued flushes, unless it is too soon.
     mutating func proposeFlushes(at now: Instant, _ effects: inout [Effect]) {
-        guard !flushes.isUnderWay, !flushes.waiting.isEmpty, now >= flushes.next else { return }
-        let batch = flushes.takeBatch()
-        flushes.isUnderWay = true
-        flushes.next = now.advanced(by: FlushQueue.pause)
+        guard !flushing.queue.isUnderWay, !flushing.queue.waiting.isEmpty,
+            now >= flushing.queue.next
+        else { return }
+        let batch = flushing.queue.takeBatch()
+        flushing.queue.isUnderWay = true
+        flushing.queue.next = now.advanced(by: FlushQueue.pause)
         propose(
-            .flushPrefixes(batch.map(\.prefix), sweptThrough: sweptEverywhere),
+            .flushPrefixes(batch.map(\.prefix), sweptThrough: flushing.sweptEverywhere),
             for: .flushes(batch.map(\.ticket)), at: now, &effects)
     }
 
@@ -63,7 +65,7 @@ extension ControlPlaneInstance {
                 effects.append(.answered(ticket: ticket, answer))
             }
         }
-        flushes.isUnderWay = false
+        flushing.queue.isUnderWay = false
         proposeFlushes(at: now, &effects)
     }
 
@@ -89,24 +91,26 @@ extension ControlPlaneInstance {
     /// The prefix flushes to install on this node's shards.
     var knownFlushes: ClusterFlushes {
         ClusterFlushes(
-            state.flushes.flushes, newest: state.flushes.newest, gaps: flushGaps)
+            state.flushes.flushes, newest: state.flushes.newest, gaps: flushing.gaps)
     }
 
-    /// Increments `flushGaps` if the new flush list, `next`, may lack flushes that this node's
+    /// Increments `flushing.gaps` if the new flush list, `next`, may lack flushes that this node's
     /// shards never saw.
     ///
     /// That can happen if a node on an older release, which does not track flushes, has been the
     /// leader, or if too many flushes occurred while this node was down.
     mutating func noteFlushGap(before next: FlushMemory) {
         let hasGap = next.hasGap(
-            after: state.flushes, known: knownFlush, applied: appliedIndex)
+            after: state.flushes, known: flushing.known, applied: appliedIndex)
         // Before the first routing table arrives, a missed flush matters only if this node has
         // inherited items from its previous process.
-        if (state.topology != nil || member.heirOf != 0) && hasGap { flushGaps += 1 }
+        if (state.topology != nil || member.heirOf != 0) && hasGap { flushing.gaps += 1 }
     }
 
     /// Records that the shards have removed the items of all prefix flushes up to this number.
-    mutating func flushesSwept(through number: UInt64) { sweptFlush = max(sweptFlush, number) }
+    mutating func flushesSwept(through number: UInt64) {
+        flushing.swept = max(flushing.swept, number)
+    }
 
     /// Returns a command that drops fully applied flushes from the replicated state, if no new
     /// flush has arrived for a while.

@@ -13,9 +13,9 @@ extension ControlPlaneInstance {
     mutating func giveUpVote(at now: Instant, _ effects: inout [Effect]) {
         guard hasDisk else { return }
         hasDisk = false
-        gaveUpVoteAt = now
+        trust.gaveUpVoteAt = now
         writesInFlight = 0
-        writesUntilTrust = nil
+        trust.writesUntilTrust = nil
         effects.append(.happened(.voteGivenUp))
         askAt = now
         if decidesNothing { forgetUnwritten() }
@@ -33,7 +33,7 @@ extension ControlPlaneInstance {
     /// routing table if no other node is serving. A server that is barred from voting
     /// (`isVoteVoid`) must apply the whole log, even the part in which it was the only voter.
     var decidesNothing: Bool {
-        guard gaveUpVoteAt != nil, !identity.isVoteVoid, raft.configuration.voters == [id],
+        guard trust.gaveUpVoteAt != nil, !identity.isVoteVoid, raft.configuration.voters == [id],
             let topology = state.topology
         else { return false }
         return topology.members.contains { member in
@@ -57,8 +57,8 @@ extension ControlPlaneInstance {
 
     /// True if this server is counted as a voter and has lost its disk.
     var isMute: Bool {
-        gaveUpVoteAt != nil && raft.configuration.voters.contains(id)
-            && raft.configuration != outdatedConfiguration
+        trust.gaveUpVoteAt != nil && raft.configuration.voters.contains(id)
+            && raft.configuration != trust.outdatedConfiguration
     }
 
     /// Records the leader's confirmation that this server is no longer a voter; `clock` is the time
@@ -67,7 +67,9 @@ extension ControlPlaneInstance {
     /// This server's own log may not show the demotion yet, and a new leader would never send that
     /// entry to a server that does not respond.
     mutating func confirmDemotion(asOf clock: Int64) {
-        guard let gaveUpVoteAt, clock >= gaveUpVoteAt.nanoseconds else { return }
-        outdatedConfiguration = raft.configuration
+        guard let gaveUpVoteAt = trust.gaveUpVoteAt, clock >= gaveUpVoteAt.nanoseconds else {
+            return
+        }
+        trust.outdatedConfiguration = raft.configuration
     }
 }

@@ -1,6 +1,6 @@
 // Following the clients: when a cluster may start to, and when a crossing takes its next step.
 
-public import Placement
+internal import Placement
 import Primitives
 import SWIM
 

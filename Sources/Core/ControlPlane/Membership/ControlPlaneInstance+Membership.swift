@@ -160,7 +160,7 @@ extension ControlPlaneInstance {
     /// has had no lease for so long that it must have been removed.
     public func hasLostCluster(at now: Instant) -> Bool {
         let patience: Duration = .milliseconds(settings.leaselessMilliseconds)
-        return swim.isStranded && identity.cluster != 0 && !hasDisk && gaveUpVoteAt == nil
+        return swim.isStranded && identity.cluster != 0 && !hasDisk && trust.gaveUpVoteAt == nil
             && now >= lease.end && now >= leaselessSince.advanced(by: patience)
     }
 

@@ -12,7 +12,7 @@ extension ControlPlaneInstance {
         _ command: LockCommand, _ outcome: LockTable.Outcome, _ grants: [LockTable.Grant],
         at now: Instant
     ) {
-        guard lockClock != nil else { return }
+        guard locking.clock != nil else { return }
         switch command {
         case .acquire(let name, _, _):
             guard case .granted = outcome else { return }
@@ -23,14 +23,14 @@ extension ControlPlaneInstance {
         case .expire(let ended): for lock in ended { handOnClock(of: lock.name, grants, at: now) }
         case .age(let aged, _):
             for lock in aged {
-                if let lock = state.locks.lock(lock.name) { lockClock?.shorten(lock) }
+                if let lock = state.locks.lock(lock.name) { locking.clock?.shorten(lock) }
             }
         }
     }
 
     private mutating func restartClock(of name: [UInt8], at now: Instant) {
         guard let lock = state.locks.lock(name) else { return }
-        lockClock?.restart(lock, at: now)
+        locking.clock?.restart(lock, at: now)
     }
 
     /// Drops the timer of a released lock, or restarts it for the next holder.
@@ -38,22 +38,24 @@ extension ControlPlaneInstance {
         of name: [UInt8], _ grants: [LockTable.Grant], at now: Instant
     ) {
         guard let lock = state.locks.lock(name) else {
-            lockClock?.forget(name)
+            locking.clock?.forget(name)
             return
         }
-        if grants.contains(where: { $0.name == name }) { lockClock?.restart(lock, at: now) }
+        if grants.contains(where: { $0.name == name }) { locking.clock?.restart(lock, at: now) }
     }
 
     /// Proposes log entries that expire overdue locks, and that record the remaining time of locks
     /// whose holders have not renewed them.
     mutating func endLocks(at now: Instant, _ effects: inout [Effect]) {
         // A leader that was just deposed may still have its timers. It must not forward expiries to
-        // the new leader, which may have accepted later renewals.
-        guard raft.role == .leader, lockClock?.term == raft.term else { return }
-        guard let found = lockClock?.look(at: state.locks, now) else { return }
+        // the new leader, which may have accepted later locking.renewals.
+        guard raft.role == .leader, locking.clock?.term == raft.term else { return }
+        guard let found = locking.clock?.look(at: state.locks, now) else { return }
         if !found.ended.isEmpty { propose(.expire(found.ended), at: now, &effects) }
         // The proposal above may have made this server step down as leader.
-        guard !found.aged.isEmpty, let term = lockClock?.term, raft.role == .leader else { return }
+        guard !found.aged.isEmpty, let term = locking.clock?.term, raft.role == .leader else {
+            return
+        }
         propose(.age(found.aged, term: term), at: now, &effects)
     }
 
@@ -70,7 +72,7 @@ extension ControlPlaneInstance {
         // Find the latest earlier term that has an entry in the log.
         var index = raft.lastIndex
         while let late = raft.term(at: index), late >= term { index -= 1 }
-        lockClock = LockClock(
+        locking.clock = LockClock(
             term: term, after: raft.term(at: index) ?? 0, at: now,
             driftPerMille: settings.driftPerMille)
     }
@@ -81,16 +83,18 @@ extension ControlPlaneInstance {
     mutating func receive(
         _ renewal: LockRenewal, from sender: NodeID, at now: Instant, _ effects: inout [Effect]
     ) {
-        guard lockClock != nil, renewals.count < settings.lockRequestLimit else { return }
+        guard locking.clock != nil, locking.renewals.count < settings.lockRequestLimit else {
+            return
+        }
         // Restart the timer before leadership is confirmed. Expiring a lock late is always safe.
         if let lock = state.locks.lock(renewal.name), lock.token == renewal.token,
-            lockClock?.hasGivenUp(lock) == false
+            locking.clock?.hasGivenUp(lock) == false
         {
-            lockClock?.restart(lock, at: now)
+            locking.clock?.restart(lock, at: now)
         }
         let ticket = Self.renewalTicket | nextTicket
         nextTicket += 1
-        renewals[ticket] = (sender, renewal)
+        locking.renewals[ticket] = (sender, renewal)
         stepRaft(.read(ticket: ticket), at: now, &effects)
     }
 
@@ -98,7 +102,8 @@ extension ControlPlaneInstance {
     mutating func answerRenewal(
         _ ticket: UInt64, isConfirmed: Bool, at now: Instant, _ effects: inout [Effect]
     ) {
-        guard let (asker, renewal) = renewals.removeValue(forKey: ticket), isConfirmed else {
+        guard let (asker, renewal) = locking.renewals.removeValue(forKey: ticket), isConfirmed
+        else {
             return
         }
         let verdict = LockVerdict(
@@ -110,9 +115,9 @@ extension ControlPlaneInstance {
     private mutating func finding(_ renewal: LockRenewal, at now: Instant) -> LockVerdict.Finding {
         guard let lock = state.locks.lock(renewal.name) else { return .notFound }
         guard lock.token == renewal.token else { return .otherToken }
-        guard lockClock?.hasGivenUp(lock) == false else { return .notFound }
-        let hasAged = lockClock?.hasAged(lock) == true
-        lockClock?.restart(lock, at: now)
+        guard locking.clock?.hasGivenUp(lock) == false else { return .notFound }
+        let hasAged = locking.clock?.hasAged(lock) == true
+        locking.clock?.restart(lock, at: now)
         // A renewal for 0 seconds only checks that the client holds the lock.
         guard renewal.seconds != 0 else { return .renewed }
         return renewal.seconds == lock.holder.seconds && !hasAged ? .renewed : .needsEntry
@@ -123,7 +128,7 @@ extension ControlPlaneInstance {
     mutating func receive(
         _ verdict: LockVerdict, at now: Instant, _ effects: inout [Effect]
     ) {
-        guard verdict.bootID == identity.bootID, let job = pendingLocks[verdict.request],
+        guard verdict.bootID == identity.bootID, let job = locking.requests[verdict.request],
             case .asking = job.phase
         else { return }
         follow(verdict.finding, job, at: now, &effects)
