@@ -185,9 +185,10 @@ struct ClusterOptions: ParsableArguments {
         name: .customLong("peer-tls-mode"),
         help: ArgumentHelp(
             "TLS between nodes. require: refuse nodes without TLS; prefer: accept them,"
-                + " while a cluster migrates to TLS, and with --insecure or on loopback also nodes"
-                + " without the cluster key; off: authenticate with the cluster key but"
-                + " do not encrypt, for networks that are already encrypted. (default: require)",
+                + " while a cluster migrates to TLS; open: with --insecure or on loopback, also"
+                + " accept nodes without the cluster key; off: authenticate with the cluster"
+                + " key but do not encrypt, for networks that are already encrypted."
+                + " (default: require)",
             valueName: "mode"))
     var peerMode: PeerTLSSettings.Mode?
 

@@ -12,7 +12,7 @@ from blackbox.servers import LOGIN
 from blackbox.waiting import wait_until
 from test_key_rotation import write
 
-PREFER = "peer-tls-mode = prefer\n"
+OPEN = "peer-tls-mode = open\n"
 WARNING = "nodes without the cluster key can join"
 
 
@@ -69,7 +69,7 @@ def test_nodes_with_and_without_the_key_serve_together_until_it_is_required(key)
         try:
             application.await_rounds()
             # The first node goes back once, as after a change of mind.
-            for number, settings in ((0, key + PREFER), (0, ""), (1, key + PREFER), (0, key + PREFER)):
+            for number, settings in ((0, key + OPEN), (0, ""), (1, key + OPEN), (0, key + OPEN)):
                 owners[number].settings.write_text(settings)
                 restart(owners[number])
                 application.await_rounds()
@@ -89,7 +89,7 @@ def test_nodes_with_and_without_the_key_serve_together_until_it_is_required(key)
 
 
 def test_a_node_that_must_have_a_key_admits_none_without_it(tmp_path, key, users):
-    (tmp_path / "kiln.conf").write_text(f"{key}{PREFER}auth-file = {users}\n")
+    (tmp_path / "kiln.conf").write_text(f"{key}{OPEN}auth-file = {users}\n")
     flags = ("-t", "1", "--peer-listen", "127.0.0.1:0")
     with (
         Node(*flags, "--config", str(tmp_path / "kiln.conf"), login=LOGIN) as guarded,

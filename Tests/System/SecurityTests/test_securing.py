@@ -31,7 +31,7 @@ def lines(tmp_path, users, identity):
 
 
 def required(lines):
-    return [line for line in lines if "prefer" not in line]
+    return [line for line in lines if "-mode" not in line]
 
 
 def listed(node):

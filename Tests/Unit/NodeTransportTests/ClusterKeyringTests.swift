@@ -32,7 +32,7 @@ struct ClusterKeyringTests {
         keyed.mayAdmitKeyless = mayAdmit
         let keyless = try ClusterKeyring(file: nil, name: "keyless", bootID: 1)
         keyed.adopt(mode)
-        let isAdmitted = mayAdmit && mode == .prefer
+        let isAdmitted = mayAdmit && mode == .open
         let heard = keyed.open(keyless.seal([1], .datagram, to: "x")[...], .datagram)
         #expect(heard == (isAdmitted ? [1] : nil))
         let copy = keyed.plainCopy(of: [2], to: "y")

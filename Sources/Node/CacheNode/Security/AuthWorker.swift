@@ -255,7 +255,7 @@ extension NodeShared {
     /// world-readable.
     func warnOfOpenKeys() {
         if cluster?.keyring.admitsKeyless == true {
-            logger.warning("nodes without the cluster key can join while --peer-tls-mode is prefer")
+            logger.warning("nodes without the cluster key can join while --peer-tls-mode is open")
         }
         let files = [
             tls.flatMap { $0.settings.key ?? $0.settings.certificate },

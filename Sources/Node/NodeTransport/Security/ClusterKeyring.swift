@@ -66,7 +66,7 @@ package final class ClusterKeyring: Sendable {
     /// True if this node never uses per-process keys, like an older release.
     private let usesOldFormat: Bool
     private let isKeylessAllowed = Atomic(false)
-    private let isPreferred = Atomic(false)
+    private let isOpen = Atomic(false)
 
     /// Loads the keys for one process of a node; without a file, the cluster has no key.
     package init(
@@ -105,12 +105,12 @@ package final class ClusterKeyring: Sendable {
 
     /// True if this node has a key, but also talks to nodes without one.
     package var admitsKeyless: Bool {
-        hasKey && mayAdmitKeyless && isPreferred.load(ordering: .relaxed)
+        hasKey && mayAdmitKeyless && isOpen.load(ordering: .relaxed)
     }
 
     /// Applies `--peer-tls-mode`.
     func adopt(_ mode: PeerTLSSettings.Mode) {
-        isPreferred.store(mode == .prefer, ordering: .relaxed)
+        isOpen.store(mode == .open, ordering: .relaxed)
     }
 
     /// Returns a datagram to send next to the sealed one, unless `address` is known to have a key.

@@ -13,11 +13,15 @@ public struct PeerTLSSettings: Equatable, Sendable {
         /// Use TLS on every link, and reject peers that do not support it.
         case require
         /// Use TLS with peers that support it, and plaintext with the others.
-        ///
-        /// A node that could run without a cluster key also admits nodes that have none.
         case prefer
+        /// Like ``prefer``, but a node that could run without a cluster key admits nodes that have
+        /// none.
+        case open
         /// Never use TLS; links are authenticated with the cluster key but sent in plaintext.
         case off
+
+        /// True if links with and without TLS are accepted.
+        var isTransitional: Bool { self == .prefer || self == .open }
     }
 
     /// The authentication that nodes use when they open an encrypted link.
@@ -98,7 +102,7 @@ package final class PeerTLS: Sendable {
     package var identity: Identity { current.withLock { $0 } }
 
     /// True if plaintext links are allowed too.
-    package var allowsPlain: Bool { identity.settings.mode == .prefer }
+    package var allowsPlain: Bool { identity.settings.mode.isTransitional }
 
     /// Rebuilds the contexts from the keyring's current keys and the certificate files.
     ///
@@ -118,7 +122,7 @@ package final class PeerTLS: Sendable {
         _ settings: PeerTLSSettings, _ keyring: ClusterKeyring, _ node: String
     ) throws(NodeError) -> Identity {
         // During a migration to certificates, nodes without one still use the cluster key.
-        let isByKey = settings.certificates == nil || settings.mode == .prefer
+        let isByKey = settings.certificates == nil || settings.mode.isTransitional
         let keys = isByKey ? keyring.keys.compactMap(\.linkKey) : []
         let identity: Identity
         do throws(TLSError) {
