@@ -18,12 +18,23 @@ public enum LoginIntent: Equatable, Sendable {
     ///   - bytes: The input, beginning with the command.
     ///   - hasWritten: True if the client has written on this connection. Until then, a `set` of
     ///     any key is a login if its value is a user's name, a space and more text.
+    ///   - isLoggedIn: True if the client has logged in already. It then repeats a login only with
+    ///     both a usual key and a user's name.
     ///   - isUser: Returns true for the name of an account.
-    public init(_ bytes: UnsafeRawBufferPointer, hasWritten: Bool, isUser: ([UInt8]) -> Bool) {
+    public init(
+        _ bytes: UnsafeRawBufferPointer, hasWritten: Bool, isLoggedIn: Bool = false,
+        isUser: ([UInt8]) -> Bool
+    ) {
         self = .command
-        if Self.beginnings.contains(where: { bytes.starts(with: $0.utf8) }) {
+        let isUsual = Self.beginnings.contains { bytes.starts(with: $0.utf8) }
+        let isSet = bytes.drop { $0 == 32 }.starts(with: "set ".utf8)
+        guard isUsual || isSet && !hasWritten && !isLoggedIn else { return }
+        // A client that logs in awaits the answer, and any other would be confused by one.
+        let lastWord = bytes.prefix { $0 != 10 }.split { $0 == 32 || $0 == 13 }.last
+        guard lastWord?.elementsEqual("noreply".utf8) != true else { return }
+        if isUsual && !isLoggedIn {
             self = .login
-        } else if !hasWritten, bytes.drop(while: { $0 == 32 }).starts(with: "set ".utf8) {
+        } else if isSet {
             switch TextLogin(bytes) {
             case .incomplete(let needed) where needed > 0: self = .incomplete(neededBytes: needed)
             case .credentials(let name, _, _) where isUser(name): self = .login

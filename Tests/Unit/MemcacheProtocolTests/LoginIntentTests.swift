@@ -21,4 +21,20 @@ import Testing
         }
         #expect(intent == expected)
     }
+
+    @Test(arguments: [
+        ("set auth 0 0 5 noreply\r\nann x\r\n", false, LoginIntent.command),
+        ("set key 0 0 5 noreply\r\nann x\r\n", false, .command),
+        ("set auth 0 0 5\r\nann x\r\n", true, .login),
+        ("set auth 0 0 5\r\nbob x\r\n", true, .command),
+        ("set key 0 0 5\r\nann x\r\n", true, .command),
+    ])
+    func quietAndRepeatedLogins(text: String, isLoggedIn: Bool, expected: LoginIntent) {
+        let intent = Array(text.utf8).withUnsafeBytes { bytes in
+            LoginIntent(bytes, hasWritten: false, isLoggedIn: isLoggedIn) {
+                $0.elementsEqual("ann".utf8)
+            }
+        }
+        #expect(intent == expected)
+    }
 }

@@ -368,6 +368,8 @@ struct ClientAccess {
     fileprivate var requiresLogin: Bool
     /// True if the node has accounts, but serves this client without a login.
     fileprivate(set) var mayLogIn = false
+    /// True if that was so when the client connected; its logins are then never stored as items.
+    fileprivate(set) var isLoginOffered = false
     /// True if every user of the node's machine may administer (``LocalAdministrators/all``).
     let trustsLocalUsers: Bool
     /// The client's account, if login is required.
@@ -377,7 +379,7 @@ struct ClientAccess {
     fileprivate(set) var account: Account? {
         didSet {
             limits = account?.isLimited == true ? account : nil
-            needsPermissionCheck = limits != nil || hasGivenUp || mayLogIn
+            needsPermissionCheck = limits != nil || hasGivenUp || isLoginOffered
             (region, regionGeneration) = (nil, -1)
         }
     }
@@ -416,7 +418,9 @@ extension ConnectionState {
     var isChallenged: Bool { if case .login(true) = phase { true } else { false } }
 
     /// Lets a client that does not have to log in do so.
-    mutating func offerLogin() { (access.mayLogIn, access.needsPermissionCheck) = (true, true) }
+    mutating func offerLogin() {
+        (access.mayLogIn, access.isLoginOffered, access.needsPermissionCheck) = (true, true, true)
+    }
 
     /// Starts the deadline of a TLS handshake on a port that also serves plaintext.
     mutating func beginHandshake(at second: UInt32) {
@@ -502,7 +506,8 @@ extension ConnectionState {
         _ command: Command, in bytes: UnsafeRawBufferPointer
     ) -> ProtocolError? {
         access.errorCount = 0
-        access.needsPermissionCheck = access.limits != nil || access.hasGivenUp || access.mayLogIn
+        access.needsPermissionCheck =
+            access.limits != nil || access.hasGivenUp || access.isLoginOffered
         let isContinuing = partial.retrieval != nil
         if let refusal = access.limits?.refusal(of: command, in: bytes, isContinuing: isContinuing)
         {

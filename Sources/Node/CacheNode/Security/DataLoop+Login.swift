@@ -32,7 +32,7 @@ extension DataLoop {
         return true
     }
 
-    /// Begins a login if the next command is one and the client has been anonymous so far.
+    /// Begins a login if the next command is one, and logins are optional.
     ///
     /// From then on the connection behaves as if logins were required.
     ///
@@ -40,12 +40,14 @@ extension DataLoop {
     @inline(never)
     mutating func detectLogin(_ window: Int) -> Bool? {
         let connection = windows[window].connection
-        guard connection.state.access.mayLogIn, connection.state.partial.retrieval == nil,
+        guard connection.state.access.isLoginOffered, connection.state.partial.retrieval == nil,
             let accounts = shared.accounts
         else { return nil }
         let bytes = UnsafeRawBufferPointer(
             rebasing: windows[window].bytes[windows[window].parsed...])
-        switch LoginIntent(bytes, hasWritten: connection.state.hasWritten, isUser: accounts.hasUser)
+        switch LoginIntent(
+            bytes, hasWritten: connection.state.hasWritten,
+            isLoggedIn: connection.state.access.account != nil, isUser: accounts.hasUser)
         {
         case .command: return nil
         case .incomplete(let needed):
