@@ -1,5 +1,6 @@
 """A client times out while a node stalls, and hangs up. Its write must not replace a newer one."""
 
+import socket
 import time
 from contextlib import ExitStack
 
@@ -116,3 +117,20 @@ def test_an_owner_that_wakes_deletes_the_values_that_were_forwarded_to_it(flags)
         with owner.connect() as reader:
             # The old value remains if the machine was so busy that the write timed out first.
             assert {reader.get(key) for key in WRITES} <= {b"old", None}
+
+
+def test_a_hang_up_behind_a_full_receive_window_counts():
+    """The value does not fit into the node's socket, so the hang-up arrives only after the stall."""
+    write = b"set key 0 0 300000\r\n%b\r\n" % (b"x" * 300_000)
+    with Server("kiln") as node, node.connect() as patient, node.connect() as client:
+        assert patient.set(b"key", b"old") == b"STORED" and client.get(b"key") == b"old"
+        client.socket.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 4 << 20)
+        pause(node.process)
+        try:
+            client.send(write)
+            time.sleep(TIMEOUT)
+            client.finish()
+        finally:
+            resume(node.process)
+        assert client.read_to_end().startswith(b"SERVER_ERROR not stored: the client hung up")
+        assert patient.get(b"key") is None

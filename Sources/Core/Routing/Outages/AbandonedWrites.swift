@@ -18,6 +18,7 @@ public struct StallWatch: Sendable {
     public static let timeout = Duration.nanoseconds(Outage.waitNanoseconds)
 
     private var lastCheck: Instant
+    private var lastStall = Instant(nanoseconds: .min / 2)
 
     /// Creates the watch of an event loop that starts now.
     public init(at now: Instant) { lastCheck = now }
@@ -27,8 +28,15 @@ public struct StallWatch: Sendable {
     /// The event loop must then report every client that has hung up, before it executes anything.
     public mutating func hasStalled(at now: Instant) -> Bool {
         defer { lastCheck = now }
-        return now.nanoseconds &- lastCheck.nanoseconds >= Outage.waitNanoseconds
+        let hasStalled = now.nanoseconds &- lastCheck.nanoseconds >= Outage.waitNanoseconds
+        if hasStalled { lastStall = now }
+        return hasStalled
     }
+
+    /// Returns true if the last stall is so recent that a client's hang-up may still be arriving.
+    ///
+    /// A hang-up waits behind the input that did not fit into the socket's receive buffer.
+    public func isRecent(at now: Instant) -> Bool { lastStall.duration(to: now) < Self.timeout }
 }
 
 extension Command {

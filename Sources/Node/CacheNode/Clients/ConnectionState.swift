@@ -70,6 +70,8 @@ struct ConnectionState: ~Copyable {
     private var hasFinishedSending = false
     /// True if the client closed its sending side during a pause.
     private var hasHungUp = false
+    /// True while the input that waited during a stall of the event loop is being read.
+    var isBehindStall = false
     /// True once the client has sent a command that may change an item.
     private(set) var hasWritten = false
     /// True once the client has sent anything other than a TLS handshake.

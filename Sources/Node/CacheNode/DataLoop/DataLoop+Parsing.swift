@@ -18,6 +18,7 @@ extension DataLoop {
     /// fills.
     mutating func parse(_ window: Int) {
         let connection = windows[window].connection
+        if connection.state.isBehindStall { reviewStalled(connection) }
         if connection.state.upload != nil {
             runBatch()
             finishUpload(connection)

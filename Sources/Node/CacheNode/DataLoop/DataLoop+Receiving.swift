@@ -186,6 +186,9 @@ extension DataLoop {
         let left = windows[window].count - parsed
         connection.state.leaveBatch(hasRest: left > 0, hasParsed: parsed > 0, at: now.second)
         guard !connection.state.isClosed else { return }
+        if connection.state.isBehindStall, left == 0, connection.state.upload == nil {
+            connection.state.isBehindStall = SocketProbe.hasBacklog(connection.pointee.descriptor)
+        }
         if connection.state.isClosing {
             connection.pointee.input.release()
         } else if windows[window].isPrivate {

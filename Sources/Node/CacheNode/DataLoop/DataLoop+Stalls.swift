@@ -17,9 +17,21 @@ extension DataLoop {
     @inline(never)
     private mutating func findClientsThatGaveUp() {
         acceptor.noteStall()
-        for connection in SocketProbe.hungUp(among: clients.all.filter { !$0.pointee.isPeer }) {
-            clients.noteHangUp(connection, afterStall: true, &router)
+        let all = clients.all.filter { !$0.pointee.isPeer }
+        for (connection, hasHungUp) in SocketProbe.ready(among: all) {
+            connection.state.isBehindStall = !hasHungUp
+            if hasHungUp { clients.noteHangUp(connection, afterStall: true, &router) }
         }
+    }
+
+    /// Looks for the hang-up of a client whose input did not all arrive during a stall.
+    @inline(never)
+    mutating func reviewStalled(_ connection: ConnectionPointer) {
+        connection.state.isBehindStall = stalls.isRecent(at: now.instant)
+        guard connection.state.isBehindStall, SocketProbe.hasHungUp(connection.pointee.descriptor)
+        else { return }
+        connection.state.isBehindStall = false
+        clients.noteHangUp(connection, afterStall: true, &router)
     }
 
     /// Deletes the values that the batch has stored for clients that gave up while it ran.
