@@ -59,20 +59,26 @@ extension WholeCluster {
     }
 
     private mutating func drawCutOff(_ leader: Int) -> CutOff? {
-        let voters = nodes[leader].process?.control.raft.configuration.voters ?? []
         let members = nodes.indices.filter { $0 != leader }
         let plan = CutOff(
             victim: havoc.chance(permille: 500) ? leader : havoc.pick(members) ?? leader,
             slowness: havoc.within(0...Self.slowest), isSlowToReach: havoc.chance(permille: 700),
             isDeaf: havoc.chance(permille: 500), flushAfter: havoc.within(0...1_000_000_000))
-        // A node that gave up its vote because of a full disk may still be listed as a voter.
+        return canElect(without: plan.victim, under: leader) ? plan : nil
+    }
+
+    /// Returns true if the leader's voters have a majority without one node.
+    func canElect(without victim: Int, under leader: Int) -> Bool {
+        let voters = nodes[leader].process?.control.raft.configuration.voters ?? []
+        // A node that gave up its vote because of a full disk, or that was replaced under another
+        // name, may still be listed as a voter.
         let rest = voters.filter { voter in
             nodes.contains { node in
-                node.id == voter && node.index != plan.victim && !node.isDiskFull
+                node.id == voter && node.index != victim && !node.isDiskFull
                     && node.process?.control.hasDisk == true
             }
         }
-        return rest.count * 2 > voters.count ? plan : nil
+        return rest.count * 2 > voters.count
     }
 
     private mutating func slowDown(_ plan: CutOff) throws(Finding) {

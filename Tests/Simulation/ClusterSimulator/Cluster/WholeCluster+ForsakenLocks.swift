@@ -13,9 +13,7 @@ extension WholeCluster {
     private static let forsakenLifetime: Int64 = 30_000_000_000
 
     mutating func forsakeLock() throws(Finding) {
-        guard let first = leader, let control = nodes[first].process?.control,
-            control.raft.configuration.voters.count > 2
-        else { return }
+        guard let first = leader, canElect(without: first, under: first) else { return }
         let name = Array("forsaken".utf8)
         world.note("drill: a lock is forsaken")
         let action = LockRequest.Action.acquire(
