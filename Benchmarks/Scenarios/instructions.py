@@ -4,8 +4,9 @@
     Benchmarks/Scenarios/instructions.py --former PROGRAM [--requests 4000]
 
 Times of one build differ by a fifth from run to run; instructions don't. A get is answered by a node that is alone, by one
-that remembers 4,096 flushed prefixes, by one whose items lie in a memory file, and through a node that has to ask the owner,
-where both nodes are counted. What the loops execute without requests in the same time is taken off.
+that remembers 4,096 flushed prefixes, by one whose items lie in a memory file, from a copy, and through a node that has to
+ask the owner, where both nodes are counted.
+What the loops execute without requests in the same time is taken off.
 """
 
 import os
@@ -140,6 +141,20 @@ def forwarded(counted: Counted, requests: int) -> float:
         return per_request(counted, cluster.nodes, requests, reader(cluster.nodes[0], keys))
 
 
+def copied(counted: Counted, requests: int) -> float:
+    """A get that a node answers from its copy of another node's key."""
+    with Cluster([1, 1]) as cluster:
+        owners = cluster.owners([f"key{number}" for number in range(KEYS)])
+        key = next(key for key, owner in owners.items() if owner == 1)
+        holder = cluster.nodes[0]
+        ask = reader(holder, [key])
+        holder.verb(f"hotkeys pin {key} copies=1")
+        time.sleep(2)
+        figure = per_request(counted, [holder], requests, ask)
+        assert int(holder.statistics("cluster")["cluster_copy_reads"]) > 0.9 * requests
+        return figure
+
+
 def cases(counted: Counted, requests: int, directory: Path, *, all_of_them: bool) -> dict[str, float]:
     """Instructions of a get in each case."""
     with counted.use():
@@ -147,6 +162,8 @@ def cases(counted: Counted, requests: int, directory: Path, *, all_of_them: bool
         progress(f"alone {figures['alone']:.0f}")
         figures["forwarded"] = forwarded(counted, requests)
         progress(f"forwarded {figures['forwarded']:.0f}")
+        figures["copied"] = copied(counted, requests)
+        progress(f"copied {figures['copied']:.0f}")
         if all_of_them:
             figures["prefixes"] = alone(counted, requests, prefixes=PREFIXES)
             progress(f"prefixes {figures['prefixes']:.0f}")
@@ -171,7 +188,8 @@ def main() -> None:
           [[name, f"{former[name]:.0f}" if name in former else "-", f"{figure:.0f}"] for name, figure in ours.items()])
     conclude("instructions", options, {"former": former, "ours": ours}, [
         at_most("a get of a node alone, by the former build's", ours["alone"] / former["alone"], 1.005),
-        at_most("a forwarded get on both nodes, by the former build's", ours["forwarded"] / former["forwarded"], 1.02),
+        at_most("a forwarded get on both nodes, by the former build's", ours["forwarded"] / former["forwarded"], 1.01),
+        at_most("a read from a copy, by the former build's", ours["copied"] / former["copied"], 1.01),
         at_most("4,096 flushed prefixes, by none", ours["prefixes"] / ours["alone"], 1.10),
         at_most("items in a memory file, by none", ours["memory file"] / ours["alone"], 1.02),
     ])

@@ -120,3 +120,23 @@ def test_a_burst_of_forwarded_reads_is_bounded_answered_and_released(threads):
             # On a busy machine an owner can miss a timeout, which makes reads miss.
             assert hits == 200 * 50 or has_timed_out(home), protocol
         await_bound(home)
+
+
+def test_a_burst_of_hot_keys_without_copies_is_bounded_too():
+    """Most of the pinned keys' copies do not fit, so their reads are forwarded."""
+    with Cluster([1, 1, 1]) as cluster:
+        home = cluster.nodes[0]
+        fill(home)
+        await_bound(home)
+        keys, size = [b"key%d" % number for number in range(100)], 200_000
+        store(home, keys, size)
+        for key in keys:
+            home.verb(f"hotkeys pin {key.decode()} copies=2")
+        generator = random.Random(1)
+        for protocol in ("get", "mg", "binary"):
+            asked = [generator.sample(keys, 5) for _ in range(200)]  # 200 MB of replies
+            home.reset_peak()
+            replies = exchange(home, [read_many(protocol, some) for some in asked])
+            assert home.peak_resident_bytes() <= LIMIT + OVERHEAD + 32 * MIB, protocol
+            hits = sum(count_hits(reply, some, size) for reply, some in zip(replies, asked, strict=True))
+            assert hits == 200 * 5 or has_timed_out(home), protocol
