@@ -163,6 +163,21 @@ def test_both_ends_of_a_hand_off_restart():
         counting.assert_exact()
 
 
+def test_a_slow_reader_keeps_the_replies_of_other_nodes():
+    value = b"x" * 500_000
+    with Cluster([1, 1], "--hot-keys", "off") as cluster:
+        node, key = cluster.nodes[0], stored_on(cluster, 1)[0]
+        with Connection(node.address, receive_buffer=4096) as slow:
+            assert slow.set(key, value) == b"STORED"
+            slow.send(b"get %b\r\n" % key * 60)
+            header = b"VALUE %b 0 %d" % (key, len(value))
+            assert slow.read_line() == header
+            restart(node)
+            assert [slow.read_line(), slow.read_line()] == [value, b"END"]
+            for _ in range(59):
+                assert [slow.read_line() for _ in range(3)] == [header, value, b"END"]
+
+
 def test_a_near_node_restarts_and_waits_for_members_that_do(tmp_path):
     path = tmp_path / "near.sock"
     with Cluster([1, 1]) as cluster, NearNode(cluster.nodes[0].peer, path):

@@ -93,11 +93,25 @@ extension LoopClients {
 
     // MARK: Clients that do not read
 
-    /// Saves the unsent replies, starting at byte `sent`, and blocks the connection until they are
-    /// sent.
+    /// Saves the unsent replies, and closes a client that has left too many unread.
     private mutating func keep(
         _ connection: ConnectionPointer, from sent: Int, _ router: inout ClusterRouter
     ) {
+        keep(connection, from: sent)
+        // Never close a peer link for unread replies, because many clients depend on it.
+        if let output = connection.state.output, !connection.pointee.isPeer,
+            output.pointee.bytes.count > Self.outputLimitBytes
+        {
+            let place = connection.pointee.peer.placeText
+            shared.logger.info(
+                "closed the connection of a client at \(place): it does not read its replies")
+            close(connection, reason: .error, &router)
+        }
+    }
+
+    /// Saves the unsent replies, starting at byte `sent`, and blocks the connection until they are
+    /// sent.
+    mutating func keep(_ connection: ConnectionPointer, from sent: Int) {
         if let output = connection.state.output {
             let base = output.pointee.bytes.count
             output.pointee.bytes.append(contentsOf: reply.bytes.unsafeBytes)
@@ -115,15 +129,6 @@ extension LoopClients {
         memory.pinnedBytes += pinned
         connection.state.output?.pointee.pinnedBytes += pinned
         reply.removeAll()
-        // Never close a peer link for unread replies, because many clients depend on it.
-        if let output = connection.state.output, !connection.pointee.isPeer,
-            output.pointee.bytes.count > Self.outputLimitBytes
-        {
-            let place = connection.pointee.peer.placeText
-            shared.logger.info(
-                "closed the connection of a client at \(place): it does not read its replies")
-            close(connection, reason: .error, &router)
-        }
     }
 
     /// Continues sending once the socket is writable again.

@@ -157,6 +157,9 @@ struct LoopRestart {
     }
 
     /// Moves the replies of other nodes to the output of a client that is not reading.
+    ///
+    /// They already use memory, so the limit on a client's output does not apply. ``UnreadReplies``
+    /// decides whether they are passed on.
     private func takeReplies(
         _ connection: ConnectionPointer, _ clients: inout LoopClients,
         _ router: inout ClusterRouter
@@ -168,7 +171,7 @@ struct LoopRestart {
         while progress.hasReplies, !connection.state.isClosed {
             progress = router.takeReplies(of: queue, into: &clients.reply.bytes)
             clients.memory.addUnreadBytes(progress.growth)
-            clients.sendComposed(to: connection, &router)
+            clients.keep(connection, from: 0)
         }
         if progress.mustClose { connection.state.beginClosing() }
     }
