@@ -101,9 +101,20 @@ extension Forwarder {
     /// Sends the commands that were parked for a link, as if they had just been forwarded.
     mutating func wake(_ reason: WaitReason, on link: Int) {
         for var command in waits.parked.take(reason, where: { $0.link == link }) {
+            // The clock may have been read again since the timer last ran.
+            guard now < command.end else {
+                expire(command)
+                continue
+            }
             if reason == .restart { command.request.postponeDeadline(from: now) }
             command.text.withUnsafeBytes { _ = dispatch(command.request, $0, over: link) }
         }
+    }
+
+    /// Fails a command that has waited too long, unless it waited for a link and may find an owner.
+    private mutating func expire(_ command: ParkedCommand) {
+        guard let link = command.link else { return fail(command.request, isKnown: true) }
+        command.text.withUnsafeBytes { _ = holdOrFail(command.request, $0, failedOn: link) }
     }
 
     /// Returns true if sending a parked request could overtake a command on the same key.
@@ -141,13 +152,7 @@ extension Forwarder {
         waits.held.removeFirst(due.count)
         var next = waits.held.first?.end ?? Waits.never
         for reason in WaitReason.allCases where reason != .delete {
-            for late in waits.parked.take(reason, where: { $0.end <= now }) {
-                guard let link = late.link else {
-                    fail(late.request, isKnown: true)
-                    continue
-                }
-                late.text.withUnsafeBytes { _ = holdOrFail(late.request, $0, failedOn: link) }
-            }
+            for late in waits.parked.take(reason, where: { $0.end <= now }) { expire(late) }
             for command in waits.parked[reason] { next = min(next, command.end) }
         }
         let over = endPauses { $0.end <= now }
