@@ -85,11 +85,21 @@ import Testing
         let topology = try Topology(founding: [member("a")])
         var (book, successor) = (AddressBook(), member("new", bootID: 2))
         book.record(ClientAddress(member("old"), isOpen: false))
-        #expect(book.address(takenOverBy: successor, in: topology) == nil)
+        #expect(book.predecessors(of: successor, in: topology).isEmpty)
         successor.client = member("old").client
-        #expect(book.address(takenOverBy: successor, in: topology)?.name == "old")
+        #expect(book.predecessors(of: successor, in: topology).map(\.name) == ["old"])
         book.note(.admit(successor), topology)
         #expect(book.entries.isEmpty)
+    }
+
+    @Test func anEarlierNameOfTheAddressDoesNotHideTheCurrentOne() throws {
+        var (book, earlier) = (AddressBook(), member("old"))
+        earlier.client = member("a").client
+        book.record(ClientAddress(earlier, isOpen: true))
+        let (topology, restarted) = (try Topology(founding: [member("a")]), member("a", bootID: 2))
+        #expect(book.predecessors(of: restarted, in: topology).map(\.name) == ["old", "a"])
+        book.record(ClientAddress(member("a"), isOpen: false))
+        #expect(book.predecessors(of: restarted, in: topology).map(\.name) == ["old", "a"])
     }
 
     @Test func theOldestAddressesAreDropped() {

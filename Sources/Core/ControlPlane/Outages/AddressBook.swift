@@ -29,14 +29,15 @@ public struct AddressBook: Equatable, Sendable {
     /// Creates an empty book.
     public init() {}
 
-    /// Returns the address that a process takes over, if it is not the last one seen there.
-    func address(takenOverBy process: Member, in topology: Topology) -> Member? {
-        guard !topology.lists(process.id, bootID: process.bootID) else { return nil }
-        if let entry = entries.first(where: { $0.isServed(by: process) && $0.precedes(process) }) {
-            return entry.member
-        }
-        guard !entries.contains(where: { $0.member.id == process.id }) else { return nil }
-        return topology.members.first { $0.id == process.id && $0.bootID < process.bootID }
+    /// Returns the earlier processes with this one's name or address, whose clients it takes over.
+    ///
+    /// An address that has had several names can have keys under each of them.
+    func predecessors(of process: Member, in topology: Topology) -> [Member] {
+        guard !topology.lists(process.id, bootID: process.bootID) else { return [] }
+        let known = entries.filter { $0.isServed(by: process) && $0.precedes(process) }.map(
+            \.member)
+        guard !entries.contains(where: { $0.member.id == process.id }) else { return known }
+        return known + topology.members.filter { $0.id == process.id && $0.bootID < process.bootID }
     }
 
     /// Updates the book for a command that has changed the table `before`.

@@ -35,12 +35,14 @@ struct AddressWatch {
 
     /// Returns the address that a process reopens, if that costs any items.
     func reopened(by process: SWIMInstance.Member) -> ClientAddress? {
-        guard var member = Member(process),
-            let previous = book.address(takenOverBy: member, in: topology)
-        else { return nil }
-        (member.id, member.name) = (previous.id, previous.name)
-        guard AddressKeys(of: member, in: topology).areForgotten else { return nil }
-        return ClientAddress(member, isOpen: true)
+        guard var member = Member(process) else { return nil }
+        for previous in book.predecessors(of: member, in: topology) {
+            (member.id, member.name) = (previous.id, previous.name)
+            if AddressKeys(of: member, in: topology).areForgotten {
+                return ClientAddress(member, isOpen: true)
+            }
+        }
+        return nil
     }
 
     /// Returns an entry as closed if its process has just gone, and that costs any items.
