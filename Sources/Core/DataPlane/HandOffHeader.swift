@@ -113,7 +113,7 @@ public struct HandOffHeader: Equatable, Sendable {
         }
         let (first, second) = (word(0), word(8))
         let (mark, kind) = (first & Self.mark, Kind(rawValue: UInt8(first & 0x7F)))
-        guard let kind else { return nil }
+        guard let kind, kind == .open || (mark != 0) == (kind == .elements) else { return nil }
         self.kind = kind
         knowsChanges = kind == .open && mark != 0
         id = first >> 8
