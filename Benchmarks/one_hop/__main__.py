@@ -2,7 +2,6 @@
 
 import argparse
 import multiprocessing
-import os
 import sys
 import traceback
 from dataclasses import replace
@@ -12,23 +11,20 @@ from common.report import cluster_arguments, progress
 from common.targets import Verdict, conclude, holds, markdown
 
 from .clients import KEPT_ITEMS, LIBRARIES, TRAFFIC_KEYS
-from .plays import FORMER_BINARY, PLAYS, Job
+from .plays import PLAYS, Job
 
 
 def parse_options() -> argparse.Namespace:
     parser = cluster_arguments(__doc__)
     parser.prog = "scripts/one-hop"
     add = parser.add_argument
-    possible = [play for play in PLAYS if play != "upgrade" or FORMER_BINARY in os.environ]
-    add("--plays", type=some_of(PLAYS), default=",".join(possible), help=f"the plays; upgrade needs {FORMER_BINARY}")
+    add("--plays", type=some_of(PLAYS), default=",".join(PLAYS), help="the plays")
     add("--clients", type=some_of(LIBRARIES), default=",".join(LIBRARIES), help="the client libraries")
     add("--rate", type=count, default=300, help="keys that each client reads in a second")
     add("--items", type=count, default=1_000_000, help="items in the plays failover and grow")
     add("--jobs", type=count, default=6, help="clusters that run side by side")
     add("--patience", type=positive, default=1.0, help="factor for the limits on times, for a busy machine")
     options = parser.parse_args()
-    if not set(options.plays) <= set(possible):
-        parser.error(f"the play upgrade needs {FORMER_BINARY}, the path of the previous release's executable")
     return options
 
 

@@ -1,6 +1,5 @@
 """The plays. Each starts its own servers and returns its figures with their targets."""
 
-import os
 import tempfile
 import time
 from collections.abc import Callable, Iterator, Sequence
@@ -22,7 +21,6 @@ FOLLOWING_SECONDS = 120
 #: Twice the time after which a cluster acts on a rule.
 UNCHANGED_SECONDS = 50
 LOSS_LIMIT_PERCENT = 0.1
-FORMER_BINARY = "KILN_FORMER_BINARY"
 
 
 @dataclass(frozen=True)
@@ -247,38 +245,8 @@ def grow(job: Job) -> list[Verdict]:
         return [*verdicts, *in_step("5 servers", [*grown, items_verdict(job, cluster)])]
 
 
-def upgrade(job: Job) -> list[Verdict]:
-    """A cluster that the previous release founded only observes until it is told to follow."""
-    with ExitStack() as stack:
-        environment = dict(os.environ)
-        os.environ["KILN_BINARY"] = os.environ[FORMER_BINARY]
-        try:
-            cluster = stack.enter_context(Cluster([1] * 3))
-        finally:
-            os.environ.clear()
-            os.environ.update(environment)
-        for number in range(3):
-            cluster.restart(number)
-            await_balance(cluster)
-        clients = stack.enter_context(traffic(job, names(cluster.nodes)))
-        # For a while after a restart, the cluster takes no samples.
-        named = watch(cluster, clients, FOLLOWING_SECONDS * job.patience, until="named")
-        seen, verdict = unchanged(job, cluster, clients)
-        report = seen.report or {}
-        observing = [
-            holds("the library is named", named.named_after is not None),
-            verdict,
-            holds("the mode is observe", report.get("mode") == "observe"),
-            holds("a gain is predicted", (report.get("expected_one_hop_ratio") or 0) > 1 - FORWARDED_LIMIT),
-        ]
-        command(cluster, "follow", "on")
-        following = follow(job, cluster, clients, since=time.monotonic())
-        return [*in_step("upgraded", observing), *in_step("follow on", following)]
-
-
 #: Each play with its libraries, the longest first.
 PLAYS: dict[str, tuple[Callable[[Job], list[Verdict]], Sequence[str]]] = {
-    "upgrade": (upgrade, ["pylibmc"]),
     "failover": (failover, ["gomemcache"]),
     "grow": (grow, ["gomemcache"]),
     "pool": (pool, [name for name in LIBRARIES if name != "sessions"]),

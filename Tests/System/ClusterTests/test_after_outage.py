@@ -1,7 +1,6 @@
 """What a cluster forgets when an address was down, for clients that hash and for clients that do not."""
 
 import json
-import os
 import signal
 import zlib
 
@@ -9,7 +8,7 @@ import pylibmc
 import pytest
 
 from blackbox.cluster import Cluster, run_kiln
-from blackbox.faults import add, await_balance, await_removal
+from blackbox.faults import await_removal
 from blackbox.pausing import pause, resume
 from blackbox.servers import Server
 from blackbox.waiting import wait_until

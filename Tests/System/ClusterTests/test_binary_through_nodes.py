@@ -1,6 +1,5 @@
 """The binary protocol through any node: the responses are memcached's, whoever owns the key."""
 
-import os
 from collections.abc import Iterator
 
 import pytest

@@ -1,11 +1,8 @@
 """What clients get while a key has no owner, and what becomes of the key's old value."""
 
 import json
-import os
 import signal
 import urllib.request
-
-import pytest
 
 from bench import end_of, start, wait_for_reads
 from blackbox import binary

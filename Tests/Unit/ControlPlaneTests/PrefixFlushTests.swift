@@ -233,7 +233,7 @@ import Testing
         // A node that has applied every entry covered by the snapshot has missed nothing.
         c.noteFlushGap(before: FlushMemory(forgottenThrough: applied))
         #expect(c.flushing.gaps == 1)
-        // A lease from that leader is valid once all entries committed before it have been applied.
+        // A lease is valid once the newest flush that it names has been applied.
         cluster.isolated = ["c"]
         cluster.run(milliseconds: 2_500)
         var effects: [ControlPlaneInstance.Effect] = []
@@ -242,7 +242,7 @@ import Testing
             let response = LeaseResponse(
                 clock: cluster.now.nanoseconds, bootID: 1, milliseconds: 1_800,
                 settledEpoch: known.epoch, spreadEpoch: known.epoch, isNoVoter: false,
-                commitIndex: index)
+                commitIndex: index, latestFlush: index)
             c.receive(response, at: cluster.now, &effects)
         }
         hear(index: c.appliedIndex + 1)

@@ -2,7 +2,7 @@
 enum TypeSizes {
     /// The stored properties that a type may have; one with more is two types.
     static let propertyLimit = 20
-    /// The types that have more. These numbers may only be lowered.
+    /// The types that have more, with numbers that may only be lowered.
     static let largerLimits: [String: Int] = [
         "CacheNode.DataLoop": 30,
         "CacheNode.NodeConfiguration": 48,

@@ -3,7 +3,6 @@
 //
 // All three nodes run the production router, and `RegionMirror` writes the shared memory. The
 // network between the nodes loses, delays and reorders messages, as if each had a link of its own.
-// In a third of the episodes, the owners are of a release without a directory of holders.
 
 import Coherence
 import DataPlane
