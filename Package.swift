@@ -99,7 +99,7 @@ let package = Package(
         module("Core/HotKeys", ["Primitives", algorithms]),
         module("Core/Placement", ["Primitives", "CXXHash", algorithms]),
         module("Core/SWIM", ["Primitives", algorithms]),
-        module("Core/Coherence", ["Primitives", "CNear"]),
+        module("Core/Coherence", ["Primitives", "CIntrinsics", "CNear"]),
         module("Core/Raft", ["Primitives"]),
         module("Core/NearRegion", ["Primitives", "CNear"]),
         module("Tools/TextFiles"),

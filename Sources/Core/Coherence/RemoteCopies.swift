@@ -1,5 +1,6 @@
 // The holder's half of coherence, as part of one shard: the copies of other nodes' keys, and the
 // fetches in flight. The copies themselves are items of the shard's storage.
+internal import CIntrinsics
 public import Primitives
 
 /// The copies of other nodes' keys in one shard.
@@ -66,7 +67,7 @@ public struct RemoteCopies: Sendable {
     /// The maximum number of copies and fetches in one shard.
     public static let copyLimit = 1_024
 
-    private var copies: [UInt64: Copy] = [:]
+    private var copies: [Slot: Copy] = [:]
     private var nextFetch: UInt64 = 1
     /// The total size of all copies.
     public private(set) var byteCount = 0
@@ -95,7 +96,7 @@ public struct RemoteCopies: Sendable {
 
     /// Returns the session and the owner of a key's copy; nil if no copy is stored.
     public func find(_ key: RawSpan, _ hash: KeyHash) -> (session: UInt64, owner: Int32)? {
-        guard let copy = copies[hash.value], copy.fetch == 0, copy.isOf(key) else { return nil }
+        guard let copy = copies[Slot(hash)], copy.fetch == 0, copy.isOf(key) else { return nil }
         return (copy.session, copy.owner)
     }
 
@@ -116,7 +117,7 @@ public struct RemoteCopies: Sendable {
         at now: Instant
     ) -> UInt64? {
         var freed = 0
-        if let known = copies[hash.value] {
+        if let known = copies[Slot(hash)] {
             let isSame = known.session == session && known.isOf(key)
             if isSame, known.fetch != 0, now.nanoseconds - known.since.nanoseconds < known.wait {
                 return nil
@@ -129,7 +130,7 @@ public struct RemoteCopies: Sendable {
         charge(-freed)
         let fetch = nextFetch
         nextFetch &+= 1
-        copies[hash.value] = Copy(
+        copies[Slot(hash)] = Copy(
             key: key.bytes, owner: owner, session: session, fetch: fetch, since: now)
         return fetch
     }
@@ -139,33 +140,33 @@ public struct RemoteCopies: Sendable {
         _ hash: KeyHash, fetch: UInt64, session: UInt64, version: Version = Version(value: 0),
         byteCount count: Int, at now: Instant
     ) -> Instant? {
-        guard let copy = copies[hash.value], copy.fetch == fetch, copy.session == session else {
+        guard let copy = copies[Slot(hash)], copy.fetch == fetch, copy.session == session else {
             return nil
         }
         guard usedBytes + count <= byteLimit else {
             // Back off: repeatedly fetching a value that does not fit only wastes bandwidth.
-            copies[hash.value]?.wait = Self.roomNanoseconds
+            copies[Slot(hash)]?.wait = Self.roomNanoseconds
             return nil
         }
-        copies[hash.value]?.fetch = 0
-        copies[hash.value]?.byteCount = count
-        copies[hash.value]?.version = version
+        copies[Slot(hash)]?.fetch = 0
+        copies[Slot(hash)]?.byteCount = count
+        copies[Slot(hash)]?.version = version
         charge(count)
         return copy.since
     }
 
     /// Records that the owner refused a copy, and delays the next fetch.
     public mutating func refuse(_ hash: KeyHash, fetch: UInt64, at now: Instant) {
-        guard copies[hash.value]?.fetch == fetch else { return }
-        copies[hash.value]?.wait = Self.refusalNanoseconds
-        copies[hash.value]?.since = now
+        guard copies[Slot(hash)]?.fetch == fetch else { return }
+        copies[Slot(hash)]?.wait = Self.refusalNanoseconds
+        copies[Slot(hash)]?.since = now
     }
 
     /// Drops a copy that storage had no room for, and delays the next fetch.
     public mutating func giveUp(_ hash: KeyHash, at now: Instant) {
-        guard let copy = copies[hash.value], copy.fetch == 0 else { return }
+        guard let copy = copies[Slot(hash)], copy.fetch == 0 else { return }
         charge(-copy.byteCount)
-        copies[hash.value] = Copy(
+        copies[Slot(hash)] = Copy(
             key: copy.key, owner: copy.owner, session: copy.session, fetch: nextFetch, since: now,
             wait: Self.roomNanoseconds)
         nextFetch &+= 1
@@ -174,7 +175,7 @@ public struct RemoteCopies: Sendable {
     /// Stops tracking a key, and returns the copy that the caller must remove from storage, if any.
     @discardableResult
     public mutating func forget(_ hash: KeyHash) -> Stored? {
-        guard let copy = copies.removeValue(forKey: hash.value) else { return nil }
+        guard let copy = copies.removeValue(forKey: Slot(hash)) else { return nil }
         guard copy.fetch == 0 else { return nil }
         charge(-copy.byteCount)
         return Stored(hash: hash, key: copy.key, version: copy.version)
@@ -182,11 +183,11 @@ public struct RemoteCopies: Sendable {
 
     /// Removes the entries of matching keys, but leaves their items in storage.
     public mutating func forget(where isMeant: (RawSpan, KeyHash) -> Bool) {
-        for hash in copies.keys.sorted() {
-            guard let copy = copies[hash], isMeant(copy.key.span.bytes, KeyHash(value: hash)) else {
+        for hash in sortedHashes {
+            guard let copy = copies[Slot(hash)], isMeant(copy.key.span.bytes, hash) else {
                 continue
             }
-            forget(KeyHash(value: hash))
+            forget(hash)
         }
     }
 
@@ -205,13 +206,13 @@ public struct RemoteCopies: Sendable {
             "the byte count \(byteCount) does not match the total size of the stored copies")
         guard !copies.isEmpty else { return [] }
         var gone: [Stored] = []
-        for hash in copies.keys.sorted() {
-            guard let copy = copies[hash] else { continue }
+        for hash in sortedHashes {
+            guard let copy = copies[Slot(hash)] else { continue }
             let longest =
                 copy.fetch == 0 ? Self.ageNanoseconds : max(copy.wait, Self.fetchNanoseconds)
             let isVoid = now.nanoseconds - copy.since.nanoseconds >= longest
             guard isVoid || isOver(copy.owner, copy.session) else { continue }
-            if let copy = forget(KeyHash(value: hash)) { gone.append(copy) }
+            if let copy = forget(hash) { gone.append(copy) }
         }
         return gone
     }
@@ -219,11 +220,32 @@ public struct RemoteCopies: Sendable {
 
 extension RemoteCopies.Copy {
     fileprivate func isOf(_ other: RawSpan) -> Bool {
-        key.count == other.byteCount
-            && key.withUnsafeBytes { mine in
-                other.withUnsafeBytes { $0.elementsEqual(mine) }
+        let mine = key.span.bytes
+        guard mine.byteCount == other.byteCount else { return false }
+        return mine.withUnsafeBytes { mine in
+            other.withUnsafeBytes {
+                kiln_equal($0.baseAddress, mine.baseAddress, UInt($0.count)) != 0
             }
+        }
     }
+}
+
+extension RemoteCopies {
+    /// A key's hash as a dictionary key, which one multiplication mixes instead of SipHash.
+    private struct Slot: Hashable {
+        let key: KeyHash
+
+        init(_ key: KeyHash) { self.key = key }
+
+        // swift-format-ignore: NoLeadingUnderscores
+        func _rawHashValue(seed: Int) -> Int {
+            let seeded = key.value ^ UInt64(truncatingIfNeeded: seed)
+            return Int(truncatingIfNeeded: (seeded &* 0x9E37_79B9_7F4A_7C15) >> 32)
+        }
+    }
+
+    /// The hashes of all copies and fetches, in an order that is the same in every process.
+    private var sortedHashes: [KeyHash] { copies.keys.map(\.key).sorted { $0.value < $1.value } }
 }
 
 extension RawSpan {

@@ -19,6 +19,7 @@ extension ClusterRouter {
     // MARK: Forwarding
 
     /// Forwards a command to the member that its route names.
+    @inline(__always)
     mutating func forward(
         _ command: borrowing PeerCommand, _ text: UnsafeRawBufferPointer, to member: Int,
         of connection: ConnectionNumber, behind reply: inout ReplyBuffer
@@ -53,12 +54,6 @@ extension ClusterRouter {
     }
 
     // MARK: Copies
-
-    /// Returns the owner and lease of a key that this node may hold a copy of, otherwise nil.
-    func heldKey(_ key: RawSpan, _ hash: KeyHash) -> HeldKey? {
-        guard !copies.roles.isEmpty, let gate else { return nil }
-        return copies.heldKey(key, hash, gate)
-    }
 
     /// Invalidates all copies of keys that are no longer hot.
     public mutating func coolDown(_ hashes: [KeyHash]) {

@@ -228,7 +228,9 @@ import Testing
         }
         bench.router.learn([(Bench.member(1).id, hot)])
         func isInShard(_ key: String) -> Bool {
-            bench.router.heldKey(Array(key.utf8).span.bytes, bench.hash(key)) != nil
+            guard let gate = bench.router.gate else { return false }
+            let (bytes, hash) = (Array(key.utf8), bench.hash(key))
+            return bench.router.copies.heldKey(bytes.span.bytes, hash, .moved, gate) != nil
         }
         for key in keys {
             #expect(!isInShard(key))

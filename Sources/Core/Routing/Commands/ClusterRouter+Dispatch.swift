@@ -39,7 +39,7 @@ extension ClusterRouter {
     @inlinable @_transparent
     public mutating func dispatch(
         _ command: KeyedCommand, _ route: KeyRoute, of connection: inout RoutedConnection,
-        in shards: some ShardSet, line: UnsafeRawBufferPointer? = nil,
+        in shards: some ShardSet, line: @autoclosure () -> UnsafeRawBufferPointer? = nil,
         region: (any MirroredRegion)? = nil, fillMilliseconds: UInt32? = nil,
         reply: inout ReplyBuffer
     ) -> Dispatch {
@@ -55,7 +55,7 @@ extension ClusterRouter {
             }
             fetchCopy(for: command, held)
         }
-        return passOn(command, route, &connection, line, region, fillMilliseconds, &reply)
+        return passOn(command, route, &connection, line(), region, fillMilliseconds, &reply)
     }
 
     @usableFromInline
@@ -101,25 +101,27 @@ extension ClusterRouter {
         {
             return .awaitsFill
         }
-        forward(command, line, to: member, isToHolder: isToHolder, of: queue, behind: &reply)
+        if case .retrieval(let verb, let exptime, isPart: false) = command.form {
+            var sent = PeerCommand(verb, command.hash, ForwardFailure(verb, isPart: false))
+            sent.isToHolder = isToHolder
+            let text = line ?? loneKey.line(of: command.key, command.hash, verb, exptime: exptime)
+            forward(sent, text, to: member, of: queue, behind: &reply)
+        } else {
+            forward(command, to: member, isToHolder: isToHolder, of: queue, behind: &reply)
+        }
         return .forwarded
     }
 
-    /// Forwards a command as text, or gathers it if it is one of several keys.
-    @inline(__always)
+    /// Gathers one of a retrieval's several keys, or forwards any other command as text.
+    @inline(never)
     private mutating func forward(
-        _ command: KeyedCommand, _ line: UnsafeRawBufferPointer?, to member: Int, isToHolder: Bool,
+        _ command: KeyedCommand, to member: Int, isToHolder: Bool,
         of connection: ConnectionNumber, behind reply: inout ReplyBuffer
     ) {
         let (key, hash) = (command.key, command.hash)
         switch command.form {
-        case .retrieval(let verb, let exptime, isPart: true):
+        case .retrieval(let verb, let exptime, _):
             gather(key, hash, verb, exptime: exptime, for: member, of: connection, behind: &reply)
-        case .retrieval(let verb, let exptime, isPart: false):
-            var sent = PeerCommand(verb, hash, ForwardFailure(verb, isPart: false))
-            sent.isToHolder = isToHolder
-            let text = line ?? loneKey.line(of: key, hash, verb, exptime: exptime)
-            forward(sent, text, to: member, of: connection, behind: &reply)
         case .text(let received), .plainMetaGet(let received):
             let input = received.input
             var sent = PeerCommand(received.command.pointee, hash, in: input.bytes)

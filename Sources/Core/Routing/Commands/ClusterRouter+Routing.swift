@@ -65,7 +65,8 @@ extension ClusterRouter {
         isAlone: Bool, of connection: ConnectionNumber?
     ) -> KeyRoute {
         guard let gate else { return .refused(place.refusal) }
-        if place.isElsewhere, command.isAnsweredByCopy, let held = heldKey(key, hash),
+        if place.isElsewhere, command.isAnsweredByCopy,
+            let held = copies.heldKey(key, hash, place, gate),
             routed.isCalm(Int(held.owner)) || !forwarder.links.isHeld(at: Int(held.owner))
         {
             return .copy(held)
@@ -90,7 +91,7 @@ extension ClusterRouter {
     }
 
     /// Pauses a connection and returns false if its link is backlogged or the read window is full.
-    @inline(__always)
+    @_transparent
     private mutating func admit(to member: Int, isRead: Bool, _ connection: inout RoutedConnection)
         -> Bool
     {

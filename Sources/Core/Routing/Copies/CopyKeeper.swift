@@ -63,9 +63,12 @@ struct CopyKeeper: ~Copyable {
     ///
     /// The result is also nil if the node that announced the key as hot no longer owns it, or if
     /// the copy belongs in shared memory only.
-    func heldKey(_ key: RawSpan, _ hash: KeyHash, _ gate: UnsafePointer<ServeGate>) -> HeldKey? {
+    @_transparent
+    func heldKey(
+        _ key: RawSpan, _ hash: KeyHash, _ place: KeyPlace, _ gate: UnsafePointer<ServeGate>
+    ) -> HeldKey? {
         guard !roles.isEmpty, let role = roles.role(of: key, hash, gate), role.isHolder,
-            Int(ServeGate.route(gate, key, hash).owner) == role.owner,
+            place == .other(role.owner) || ServeGate.route(gate, key, hash).owner == role.owner,
             near?.large.contains(hash) != false
         else { return nil }
         return HeldKey(owner: Int32(role.owner), lease: role.lease)
