@@ -70,25 +70,30 @@ def test_the_files_of_another_node_fail_the_check(tmp_path):
             assert "another process uses" in refusal(node)
 
 
-def test_the_previous_release_cannot_take_over(tmp_path):
-    """KILN_FORMER_BINARY names an executable of that release; without it, a script answers as that does."""
+@pytest.mark.skipif("KILN_FORMER_BINARY" not in os.environ, reason="needs an executable of the previous release")
+def test_the_previous_release_hands_over_its_items_and_connections(tmp_path):
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("KILN_BINARY", os.environ["KILN_FORMER_BINARY"])
+        former = InstalledServer(tmp_path)
+    with former as node, node.connect() as client:
+        assert node.running_executable() == Path(os.environ["KILN_FORMER_BINARY"]).resolve()
+        assert client.set(b"kept", b"value") == b"STORED"
+        node.install(kiln_binary())
+        restart(node)
+        assert node.running_executable() == kiln_binary().resolve()
+        assert client.get(b"kept") == b"value"
+
+
+def test_a_release_without_restarts_in_place_cannot_take_over(tmp_path):
     script = tmp_path / "former"
     script.write_text("#!/bin/sh\necho 'kiln: there is no command restart.' >&2\nexit 64\n")
     script.chmod(0o755)
     with InstalledServer(tmp_path) as node:
-        node.install(Path(os.environ.get("KILN_FORMER_BINARY", script)))
+        node.install(script)
         assert "to run an older release, stop the node" in refusal(node)
 
 
-def test_a_node_of_the_previous_release_gets_a_clear_message():
-    """KILN_FORMER_BINARY as above; without it, a socket answers as such a node does."""
-    if "KILN_FORMER_BINARY" in os.environ:
-        with pytest.MonkeyPatch.context() as patch:
-            patch.setenv("KILN_BINARY", os.environ["KILN_FORMER_BINARY"])
-            old = Server("kiln")
-        with old:
-            assert "it runs an older release" in refusal(old)
-        return
+def test_a_node_without_restarts_in_place_gets_a_clear_message():
     with socket.create_server(("127.0.0.1", 0)) as listener:
         listener.settimeout(20)
         words = [kiln_binary(), "restart", "--server", f"127.0.0.1:{listener.getsockname()[1]}"]
