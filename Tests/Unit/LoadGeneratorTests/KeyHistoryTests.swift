@@ -19,7 +19,7 @@ import Testing
     private mutating func read(_ number: Int, cas: UInt64? = nil, at end: Int64) -> String? {
         let floor = history.floor
         return history.check(
-            read: number, cas: cas ?? UInt64(1_000 + number), floor: floor, at: end)
+            read: number, cas: cas ?? UInt64(1_000 + number), floor: floor, from: end - 1, at: end)
     }
 
     @Test mutating func theLatestWriteMayBeRead() {
@@ -47,7 +47,7 @@ import Testing
         let first = write(0, 10)
         let floor = history.floor
         _ = write(20, 30)
-        #expect(history.check(read: first, cas: 1, floor: floor, at: 40) == nil)
+        #expect(history.check(read: first, cas: 1, floor: floor, from: 15, at: 40) == nil)
     }
 
     @Test mutating func whatSomebodyReadStaysRead() {
@@ -76,11 +76,20 @@ import Testing
         #expect(read(3, at: 10) == "it returned write 3, which no client sent")
     }
 
-    @Test mutating func aWriteKeepsItsCAS() {
+    @Test mutating func theCASOfAWriteMayRiseButNeverFalls() {
         let first = write(0, 10)
         #expect(read(first, cas: 7, at: 20) == nil)
         #expect(read(first, cas: 7, at: 30) == nil)
-        #expect(read(first, cas: 8, at: 40)?.contains("had the CAS unique 7 before") == true)
+        #expect(read(first, cas: 8, at: 40) == nil)
+        #expect(read(first, cas: 7, at: 50)?.contains("had the CAS unique 8 before") == true)
+    }
+
+    @Test mutating func aReadInFlightMayReturnTheEarlierCAS() {
+        let first = write(0, 10)
+        let floor = history.floor
+        #expect(read(first, cas: 8, at: 40) == nil)
+        #expect(history.check(read: first, cas: 7, floor: floor, from: 20, at: 50) == nil)
+        #expect(read(first, cas: 7, at: 60) != nil)
     }
 
     @Test mutating func noTwoWritesShareACAS() {

@@ -22,7 +22,8 @@ struct KeyHistory: Sendable {
     private struct Write {
         var start: Int64
         var knownAt: Int64 = .max
-        var cas: UInt64?
+        /// The highest CAS unique that a read has returned with this write, and when it first did.
+        var cas: (value: UInt64, seenAt: Int64)?
     }
 
     /// The maximum number of events shown when a violation is reported.
@@ -60,9 +61,11 @@ struct KeyHistory: Sendable {
 
     /// Checks a read that returned write `number`; returns a description of the violation, or nil.
     ///
-    /// Pass the value that `floor` had when the read was sent.
+    /// Pass the value that `floor` had at `start`, when the read was sent. A write's CAS unique may
+    /// rise, because an item that returns with a removed node gets a new one, but it never falls.
     mutating func check(
-        read number: Int, cas: UInt64, floor: (start: Int64, write: Int), at now: Int64
+        read number: Int, cas: UInt64, floor: (start: Int64, write: Int), from start: Int64,
+        at now: Int64
     ) -> String? {
         guard number < firstWrite + writes.count else {
             return "it returned write \(number), which no client sent"
@@ -76,13 +79,15 @@ struct KeyHistory: Sendable {
             return "it returned write \(number), but the newer write \(floor.write) had"
                 + " completed before the read began"
         }
-        if let known = write.cas, known != cas {
-            return "write \(number) had the CAS unique \(known) before, but now has \(cas)"
+        if let known = write.cas, cas < known.value, known.seenAt < start {
+            return "write \(number) had the CAS unique \(known.value) before, but now has \(cas)"
         }
-        if write.cas == nil, let other = owner(of: cas) {
+        if write.cas?.value != cas, let other = owner(of: cas) {
             return "write \(number) reuses the CAS unique \(cas) of write \(other)"
         }
-        writes[number - firstWrite].cas = cas
+        if write.cas.map({ cas > $0.value }) ?? true {
+            writes[number - firstWrite].cas = (cas, now)
+        }
         acknowledge(number, at: now)
         return nil
     }
@@ -107,6 +112,6 @@ struct KeyHistory: Sendable {
     }
 
     private func owner(of cas: UInt64) -> Int? {
-        writes.lastIndex { $0.cas == cas }.map { $0 + firstWrite }
+        writes.lastIndex { $0.cas?.value == cas }.map { $0 + firstWrite }
     }
 }

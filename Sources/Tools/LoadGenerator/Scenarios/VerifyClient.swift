@@ -186,7 +186,7 @@ struct VerifyClient: ~Copyable {
         }
         recordEvent(key, "read write \(write), CAS \(found.cas)", start)
         let problem = registry.with(key) { history in
-            history.check(read: write, cas: found.cas, floor: floor, at: end)
+            history.check(read: write, cas: found.cas, floor: floor, from: start, at: end)
         }
         if let problem { return registry.report(problem, key: key, client: number) }
         return isConditional ? try compareAndSet(key, on: write, cas: found.cas) : false
