@@ -254,7 +254,7 @@ struct OpenLink: ~Copyable {
         _ text: UnsafeRawBufferPointer, _ hash: KeyHash, _ queue: borrowing ReplyQueue,
         isToHolder: Bool, output: inout ByteWriter, sent: Int, at turn: Instant
     ) -> Bool {
-        guard note == nil, let frame = lastFrame, frame.end == output.count, frame.turn == turn,
+        guard case nil = note, var frame = lastFrame, frame.end == output.count, frame.turn == turn,
             frame.start >= sent, frame.readCount < Self.readLimit,
             frame.connection == queue.number, frame.isToHolder == isToHolder,
             queue.isLast(frame.slot),
@@ -264,15 +264,15 @@ struct OpenLink: ~Copyable {
         let place = place(of: next &- 1)
         // Update in place: a request is large, and would otherwise be copied for each read.
         var places = requests.mutableSpan
-        guard (places[place]?.readCount = frame.readCount + 1) != nil else { return false }
-        places[place]?.keyBits |= 1 &<< hash.value
-        awaitedReads += 1
+        guard places[place]?.addRead(of: hash) != nil else { return false }
+        awaitedReads &+= 1
         output.append(unsafe: text)
-        let payload = output.count - frame.start - PeerFrame.headerBytes
+        let payload = output.count &- frame.start &- PeerFrame.headerBytes
         output.overwrite(UInt32(truncatingIfNeeded: payload), at: frame.start)
-        lastFrame?.end = output.count
-        lastFrame?.slot = frame.slot + 1
-        lastFrame?.readCount = frame.readCount + 1
+        frame.end = output.count
+        frame.slot &+= 1
+        frame.readCount &+= 1
+        lastFrame = frame
         return true
     }
 

@@ -97,6 +97,12 @@ struct PendingRequest: Sendable {
     /// The number of values that the reply may contain.
     var readKeys: Int { verb.mayReturnValue ? Int(max(readCount, keyCount)) : 0 }
 
+    /// Adds a read to this batch.
+    mutating func addRead(of hash: KeyHash) {
+        readCount &+= 1
+        keyBits |= 1 &<< hash.value
+    }
+
     /// Returns one read from this batch as a separate request.
     func single(_ number: Int, _ hash: KeyHash) -> PendingRequest {
         var single = self

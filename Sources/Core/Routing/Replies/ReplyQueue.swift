@@ -137,6 +137,7 @@ struct ReplyQueue: ~Copyable {
 
     /// Adds a slot for a reply from another node that covers `keyCount` keys, and returns its
     /// number.
+    @inline(__always)
     mutating func expect(_ keyCount: Int = 1, echo: [UInt8]? = nil) -> Int {
         slots.append(Slot(reply: .awaited, keyCount: keyCount, echo: echo))
         furtherKeys += keyCount - 1

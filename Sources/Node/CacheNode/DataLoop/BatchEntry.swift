@@ -77,6 +77,7 @@ struct KeyBytes {
     var bytes: UnsafeRawBufferPointer { UnsafeRawBufferPointer(start: start, count: Int(count)) }
 
     /// The complete `get <key>` line that contains this key; nil if the line has any other form.
+    @inline(__always)
     var line: UnsafeRawBufferPointer? {
         let get: UInt32 = 0x20_74_65_67
         let end = start + Int(count)
