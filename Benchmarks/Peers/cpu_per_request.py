@@ -19,7 +19,7 @@ from common.report import add_markdown_option, arguments, finish, in_turn, progr
 from common.servers import Server
 
 MEMORY_MB = 2048
-SERVER_CPUS, GENERATOR_CPUS, BOTH_CPUS = {0}, {1}, {0, 1}
+SERVER_CPUS, GENERATOR_CPUS = {0}, {1}
 # memcached grows its hash table in the background after a load, Kiln its index with requests.
 SETTLE_SECONDS = 1.0
 SETTLE_LOAD = Load(depth=16)
@@ -43,13 +43,6 @@ LABELS = {
     "binary16": "binary get, pipelines of 16", "binary50": "binary get of 50 keys",
     "value64k": "`get` of 64 KiB", "value512k": "`get` of 512 KiB",
 }
-# Our own server with two threads against itself with one, the generator beside them.
-THREADS_CASES = {"depth1": 1.15, "depth16": 1.15}
-
-# One key asked for through both loops of `-t 2`, against as many requests spread over keys that fit the
-# processor's caches as well: what two loops pay for sharing an item.
-HOT_KEY_CASES = {"depth1": 1.1, "depth16": 1.1}
-SPREAD_KEYS = 1000
 
 
 def prepare(servers, generator, loads, keys):
@@ -81,13 +74,13 @@ def measure_pairs(options, start, loads, generator):
     return figures
 
 
-def summarize(figures, targets, prefix=""):
+def summarize(figures, targets):
     """One result per case, with the median of the pairs' ratios."""
     results = []
     for name, couples in figures.items():
         ratio = spread([ours / peer for ours, peer in couples])
         results.append({
-            "case": prefix + name, "ratio": ratio, "target": targets[name],
+            "case": name, "ratio": ratio, "target": targets[name],
             "passed": ratio["median"] <= targets[name],
             "ours_us": statistics.median(ours for ours, _ in couples),
             "peer_us": statistics.median(peer for _, peer in couples),
@@ -110,52 +103,15 @@ def against_peer(options):
     return summarize(figures, {name: CASES[name][1] for name in loads})
 
 
-def threads2(options):
-    """Our server with `-t 2` against `-t 1`, both free to use two cores with the generator."""
-    loads = {name: replace(CASES[name][0], keys=options.keys) for name in THREADS_CASES}
-    common = {"memory_mb": MEMORY_MB, "cpus": BOTH_CPUS, "extra": ["-c", "4096"]}
-
-    def start():
-        return (Server("ours -t 2", options.ours, threads=2, **common),
-                Server("ours -t 1", options.ours, threads=1, **common))
-
-    figures = measure_pairs(options, start, loads, Generator(BOTH_CPUS))
-    return summarize(figures, THREADS_CASES, prefix="threads2:")
-
-
-def hot_key(options):
-    """One hot key against a spread load, on the same server with `-t 2`."""
-    generator = Generator(BOTH_CPUS)
-    figures = {name: [] for name in HOT_KEY_CASES}
-    for pair in range(options.pairs):
-        with Server("ours -t 2", options.ours, memory_mb=MEMORY_MB, threads=2, cpus=BOTH_CPUS) as server:
-            spread_loads = {name: replace(CASES[name][0], keys=SPREAD_KEYS) for name in figures}
-            prepare([server], generator, spread_loads.values(), SPREAD_KEYS)
-            for name, load in spread_loads.items():
-                found = {}
-                for keys in in_turn([1, SPREAD_KEYS], pair):
-                    found[keys] = generator.measure(server, replace(load, keys=keys), options.seconds)["srv_us/req"]
-                figures[name].append((found[1], found[SPREAD_KEYS]))
-    return summarize(figures, HOT_KEY_CASES, prefix="hot key:")
-
-
 def main():
     parser = arguments(__doc__.splitlines()[0], pairs=7)
     add_markdown_option(parser)
-    parser.add_argument("--cases", nargs="*", choices=list(CASES), default=list(CASES),
+    parser.add_argument("--cases", nargs="+", choices=list(CASES), default=list(CASES),
                         metavar="CASE", help=f"only these cases, of: {' '.join(CASES)}")
     parser.add_argument("--seconds", type=float, default=3.0, help="measured time per case")
     parser.add_argument("--keys", type=int, default=1_000_000, help="items of 100 B")
-    parser.add_argument("--threads2", action="store_true",
-                        help="also hold our own -t 2 against -t 1 on two cores")
-    parser.add_argument("--hot-key", action="store_true",
-                        help="also hold one hot key through -t 2 against a spread load")
     options = parser.parse_args()
-    results = against_peer(options) if options.cases else []
-    if options.threads2:
-        results += threads2(options)
-    if options.hot_key:
-        results += hot_key(options)
+    results = against_peer(options)
     text = show_table(
         ["load", "Kiln, us", "memcached, us", "ratio", "lowest pair", "highest", "target", ""],
         [[LABELS.get(r["case"], r["case"]),
@@ -167,8 +123,6 @@ def main():
         generator runs on another core, with 50 connections. Figures are medians of {options.pairs} alternating pairs
         of {options.seconds:g} s, each with new servers. [side_by_side.md](side_by_side.md) has rates and latencies.""",
         text,
-        "`threads2` rows compare Kiln with `-t 2` to Kiln with `-t 1`, not to memcached." if options.threads2 else "",
-        f"""`hot key` rows compare one key to {SPREAD_KEYS:,} keys, both on Kiln with `-t 2`.""" if options.hot_key else "",
         """The targets were set against memcached 1.6.18, which is much slower with pipelined `get` commands than
         current releases.""",
     ])
