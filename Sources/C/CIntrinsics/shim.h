@@ -30,4 +30,18 @@ static inline void kiln_store_relaxed(uint64_t *word, uint64_t value) {
     __atomic_store_n(word, value, __ATOMIC_RELAXED);
 }
 
+/// Adds to a word that several threads write, and returns the sum.
+static inline uint64_t kiln_add_relaxed(uint64_t *word, uint64_t amount) {
+    return __atomic_add_fetch(word, amount, __ATOMIC_RELAXED);
+}
+
+/// Sequentially consistent accesses: every thread sees the store before anything that its writer does next. On x86-64
+/// the load is a plain one.
+static inline uint64_t kiln_load_ordered(const uint64_t *word) {
+    return __atomic_load_n(word, __ATOMIC_SEQ_CST);
+}
+static inline void kiln_store_ordered(uint64_t *word, uint64_t value) {
+    __atomic_store_n(word, value, __ATOMIC_SEQ_CST);
+}
+
 #endif

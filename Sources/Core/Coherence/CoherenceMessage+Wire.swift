@@ -224,6 +224,7 @@ extension CoherenceMessage.Heat.Key: ProtobufMessage {
         try fields.whole(2, &reads)
         try fields.whole(3, &hits)
         try fields.whole(4, &bytes)
+        try fields.whole(5, &lockFreeHits)
     }
 }
 

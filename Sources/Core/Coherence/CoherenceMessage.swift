@@ -199,9 +199,14 @@ public struct CoherenceMessage: Equatable, Sendable {
             public var hits: Double
             /// Bytes of the replies.
             public var bytes: Double
+            /// Hits that took no lock.
+            public var lockFreeHits: Double
 
             /// Creates an entry.
-            public init(key: [UInt8], reads: Double, hits: Double, bytes: Double) {
+            public init(
+                key: [UInt8], reads: Double, hits: Double, bytes: Double, lockFreeHits: Double = 0
+            ) {
+                self.lockFreeHits = lockFreeHits
                 self.key = key
                 self.reads = reads
                 self.hits = hits

@@ -90,6 +90,7 @@ extension CoherenceMessage.Account.Key: ProtobufMessage {
         try fields.count(12, &valueBytes)
         try fields.count(13, &secondsLeft)
         try fields.parts(14, &holders, limit: CoherenceMessage.accountHolderLimit)
+        try fields.double(15, &lockFreeHits)
     }
 }
 

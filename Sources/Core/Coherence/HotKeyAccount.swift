@@ -118,6 +118,8 @@ extension CoherenceMessage.Account {
         public var writes = 0.0
         /// Hits per second.
         public var hits = 0.0
+        /// Hits per second that took no lock.
+        public var lockFreeHits = 0.0
         /// Misses per second.
         public var misses = 0.0
         /// Bytes of values transferred per second.

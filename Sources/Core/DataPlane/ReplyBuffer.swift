@@ -14,12 +14,30 @@ public struct Splice {
     /// The shard on which to call ``ShardInstance/unpin(_:)``.
     public let shard: Int
 
-    /// True if the bytes belong to no shard; see ``ReplyBuffer/splice(external:)``.
-    public var isExternal: Bool { shard < 0 }
+    /// The object that keeps the bytes valid, if they belong to a ``CopiedValue``.
+    var keeper: AnyObject?
+
+    /// True if the bytes are pinned in a shard.
+    public var isPinned: Bool { shard >= 0 }
+
+    /// True if the caller keeps the bytes valid; see ``ReplyBuffer/splice(external:)``.
+    public var isExternal: Bool { !isPinned && keeper == nil }
 
     /// Returns this splice moved `distance` bytes further into the buffer.
     public func shifted(by distance: Int) -> Splice {
-        Splice(offset: offset + distance, value: value, shard: shard)
+        Splice(offset: offset + distance, value: value, shard: shard, keeper: keeper)
+    }
+}
+
+/// A value outside the shards, which a read is answered with.
+public struct CopiedValue {
+    /// The value's bytes.
+    public let bytes: UnsafeRawBufferPointer
+    fileprivate let keeper: Unmanaged<AnyObject>?
+
+    /// Wraps a value that stays valid as long as `keeper`, or only during a call without one.
+    public init(_ bytes: UnsafeRawBufferPointer, keptBy keeper: Unmanaged<AnyObject>? = nil) {
+        (self.bytes, self.keeper) = (bytes, keeper)
     }
 }
 
@@ -53,9 +71,18 @@ public struct ReplyBuffer: ~Copyable {
     public var count: Int { bytes.count + splicedCount }
 
     /// Records that `value`, pinned by `shard`, follows the bytes appended so far.
-    mutating func splice(_ value: PinnedValue, shard: Int) {
-        splices.append(Splice(offset: bytes.count, value: value, shard: shard))
+    mutating func splice(_ value: PinnedValue, shard: Int, keeper: AnyObject? = nil) {
+        splices.append(Splice(offset: bytes.count, value: value, shard: shard, keeper: keeper))
         splicedCount += value.bytes.count
+    }
+
+    /// Appends a value, without copying it if it is large and has a keeper.
+    @inline(__always)
+    mutating func append(_ value: CopiedValue) {
+        guard value.bytes.count >= Self.spliceBytes, let keeper = value.keeper else {
+            return bytes.append(unsafe: value.bytes)
+        }
+        splice(PinnedValue(external: value.bytes), shard: -1, keeper: keeper.takeUnretainedValue())
     }
 
     /// Records that `bytes`, which the caller keeps valid, follow the bytes appended so far.

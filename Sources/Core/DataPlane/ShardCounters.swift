@@ -48,10 +48,11 @@ public struct ShardCounters: Equatable, Sendable {
     /// Values rejected for lack of memory.
     public var storeNoMemory: UInt64 = 0
 
-    /// Counts a read that a near node answered without the shard.
-    public mutating func countRead(isHit: Bool) {
-        cmdGet &+= 1
-        if isHit { getHits &+= 1 } else { getMisses &+= 1 }
+    /// Adds reads that an event loop answered without a shard.
+    public mutating func addReads(hits: UInt64, misses: UInt64) {
+        cmdGet &+= hits &+ misses
+        getHits &+= hits
+        getMisses &+= misses
     }
 
     /// Creates zeroed counters.

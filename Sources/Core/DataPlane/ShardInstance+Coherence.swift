@@ -2,6 +2,7 @@
 // copies.
 public import Coherence
 public import MemcacheProtocol
+import Placement
 public import Primitives
 import Storage
 
@@ -127,7 +128,9 @@ extension ShardInstance {
         _ key: RawSpan, _ hash: KeyHash, lease: Int32, session: UInt64, isOfArc: Bool,
         at now: Instant
     ) -> CoherenceMessage.Fetch? {
-        remoteCopies.register(
+        // An earlier copy stays in storage during the fetch, and no invalidation removes it.
+        store.endSnapshot(of: hash)
+        return remoteCopies.register(
             key, hash, owner: lease, session: session, isOfArc: isOfArc, at: now
         ).map { number in
             CoherenceMessage.Fetch(
@@ -264,6 +267,12 @@ extension ShardInstance {
     /// Removes a copy and cancels any fetch of it.
     public mutating func forgetCopy(_ hash: KeyHash, at now: Instant) {
         if let copy = remoteCopies.forget(hash) { drop(copy, at: now) }
+    }
+
+    /// Stops serving and fetching copies of the keys in some arcs, but leaves them in storage.
+    mutating func forgetCopies(in arcs: ArcSet) {
+        remoteCopies.forget { key, hash in arcs.contains(key, hash) }
+        store.endSnapshots()
     }
 
     /// Removes the copies whose read lease sessions have ended.

@@ -119,7 +119,7 @@ extension ShardInstance {
         guard sink?.id != id, id > lastReceived else { return }
         // Cancel pending purges of the incoming arcs, which would remove the received items.
         cleanings.removeAll { $0.arcs.overlaps(arcs) }
-        remoteCopies.forget { key, hash in arcs.contains(key, hash) }
+        forgetCopies(in: arcs)
         sink = HandOffSink(id, arcs, minVersion: minVersion)
     }
 
@@ -171,7 +171,7 @@ extension ShardInstance {
         sink = nil
         lastReceived = id
         // Cancel fetches sent while another node owned the arcs, so that no late copy is stored.
-        remoteCopies.forget { key, hash in ended.arcs.contains(key, hash) }
+        forgetCopies(in: ended.arcs)
         if !isDelivered { clean(ended.arcs) }
     }
 

@@ -8,7 +8,7 @@ extension ShardInstance {
     ///
     /// They cover `VALUE `, the flags, size and CAS with their spaces, two line endings, and
     /// padding for an 8-byte write.
-    private static let retrievalOverhead = 6 + 11 + 11 + 21 + 2 + 2 + 8
+    static let retrievalOverhead = 6 + 11 + 11 + 21 + 2 + 2 + 8
 
     /// Answers one key of `get`, `gets`, `gat` or `gats` with a `VALUE` line and the value, or with
     /// nothing on a miss.
@@ -61,17 +61,8 @@ extension ShardInstance {
         let count = found.value.count
         let copies = count < ReplyBuffer.spliceBytes
         reply.bytes.reserve(key.byteCount &+ Self.retrievalOverhead &+ (copies ? count : 0))
-        reply.bytes.appendReserved(word: ReplyWord.value, length: 6)
-        reply.bytes.appendReserved(key)
-        reply.bytes.appendReserved(UInt8(ascii: " "))
-        reply.bytes.appendReserved(decimal: UInt64(found.flags))
-        reply.bytes.appendReserved(UInt8(ascii: " "))
-        reply.bytes.appendReserved(decimal: UInt64(count))
-        if showsCAS {
-            reply.bytes.appendReserved(UInt8(ascii: " "))
-            reply.bytes.appendReserved(decimal: store.attributes(of: found.item).cas)
-        }
-        reply.bytes.appendReserved(word: ReplyWord.lineEnd, length: 2)
+        reply.bytes.appendValueLine(
+            key, flags: found.flags, count: count, cas: showsCAS ? found.item.attributes.cas : nil)
         if copies {
             reply.bytes.appendReserved(found.value.bytes)
         } else {
@@ -150,6 +141,26 @@ extension ShardInstance {
             if !command.noreply { reply.bytes.append(ReplyText.notFound) }
         }
         return CommandResult(isHit: deleted)
+    }
+}
+
+extension ByteWriter {
+    /// Appends `VALUE <key> <flags> <bytes> [<cas>]` and a line ending, for which room is reserved.
+    @inline(__always)
+    mutating func appendValueLine(
+        _ key: RawSpan, flags: UInt32, count: Int, cas: @autoclosure () -> UInt64?
+    ) {
+        appendReserved(word: ReplyWord.value, length: 6)
+        appendReserved(key)
+        appendReserved(UInt8(ascii: " "))
+        appendReserved(decimal: UInt64(flags))
+        appendReserved(UInt8(ascii: " "))
+        appendReserved(decimal: UInt64(count))
+        if let cas = cas() {
+            appendReserved(UInt8(ascii: " "))
+            appendReserved(decimal: cas)
+        }
+        appendReserved(word: ReplyWord.lineEnd, length: 2)
     }
 }
 

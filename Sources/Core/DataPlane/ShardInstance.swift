@@ -37,7 +37,9 @@ public struct ShardInstance: ~Copyable {
     /// The kinds of events that `watch` clients have subscribed to.
     ///
     /// An empty mask adds no overhead.
-    public var watching: WatchMask = []
+    public var watching: WatchMask = [] {
+        didSet { if watching.contains(.fetchers) { store.endSnapshots() } }
+    }
 
     /// The events recorded for watchers since the event loop last drained the log.
     public var events = WatchLog()

@@ -8,7 +8,7 @@ public struct HotKeyHistory: Sendable {
         let hash: UInt64
         let firstSeen: Int64
         let clients: UInt64
-        let reads, writes, hits, misses, bytes, error: Float
+        let reads, writes, hits, lockFreeHits, misses, bytes, error: Float
         /// The place of the key's bytes in ``Second/names``.
         let name: Range<UInt16>
 
@@ -17,6 +17,7 @@ public struct HotKeyHistory: Sendable {
             (reads, writes) = (Float(key.rates.reads), Float(key.rates.writes))
             (hits, misses) = (Float(key.rates.hits), Float(key.rates.misses))
             (bytes, error) = (Float(key.rates.bytes), Float(key.rates.error))
+            lockFreeHits = Float(key.rates.lockFreeHits)
             self.name = name
         }
 
@@ -25,6 +26,7 @@ public struct HotKeyHistory: Sendable {
             (rates.reads, rates.writes) = (Double(reads), Double(writes))
             (rates.hits, rates.misses) = (Double(hits), Double(misses))
             (rates.bytes, rates.error, rates.clients) = (Double(bytes), Double(error), clients)
+            rates.lockFreeHits = Double(lockFreeHits)
             return rates
         }
     }

@@ -6,6 +6,8 @@ public struct KeyCounts: Equatable, Sendable {
     public var writes = 0.0
     /// Reads that found the item.
     public var hits = 0.0
+    /// Hits that event loops answered from their own copies.
+    public var lockFreeHits = 0.0
     /// Reads that missed.
     public var misses = 0.0
     /// Bytes of values read and written.
@@ -23,6 +25,9 @@ public struct KeyCounts: Equatable, Sendable {
 
     /// The share of writes, 0 through 1.
     public var writeShare: Double { operations > 0 ? writes / operations : 0 }
+
+    /// The share of reads that took no lock, 0 through 1.
+    public var lockFreeShare: Double { reads > 0 ? min(1, lockFreeHits / reads) : 0 }
 
     /// The approximate number of clients; values above about 200 only mean "many".
     ///
@@ -48,6 +53,7 @@ public struct KeyCounts: Equatable, Sendable {
         } else {
             reads += count
             if sample.isHit { hits += count } else { misses += count }
+            if sample.isLockFree { lockFreeHits += count }
         }
         bytes += count * Double(sample.byteCount)
         clients |= 1 &<< ((sample.client &* 0x9E37_79B9_7F4A_7C15) &>> 58)
@@ -58,6 +64,7 @@ public struct KeyCounts: Equatable, Sendable {
         reads += other.reads
         writes += other.writes
         hits += other.hits
+        lockFreeHits += other.lockFreeHits
         misses += other.misses
         bytes += other.bytes
         error += other.error
@@ -70,6 +77,7 @@ public struct KeyCounts: Equatable, Sendable {
         scaled.reads *= factor
         scaled.writes *= factor
         scaled.hits *= factor
+        scaled.lockFreeHits *= factor
         scaled.misses *= factor
         scaled.bytes *= factor
         scaled.error *= factor

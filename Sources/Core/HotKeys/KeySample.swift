@@ -6,6 +6,8 @@ public struct KeySample: Equatable, Sendable {
     public var isWrite: Bool
     /// True if a read found the item; meaningless for writes.
     public var isHit: Bool
+    /// True if the event loop answered the read from its own copy.
+    public var isLockFree = false
     /// Bytes of the value read or written.
     public var byteCount: Int
     /// A number that identifies the client's connection.

@@ -54,6 +54,17 @@ public struct LoopReport: Equatable, Sendable {
     /// The share of the sub-window in which the loop was busy, 0 through 1.
     public var busyShare = 0.0
 
+    /// The share of a loop's operations, and the hits per second, from which it copies a key.
+    static let (copiedShare, copiedHitsPerSecond) = (0.01, 400.0)
+
+    /// The hashes of the keys that the loop should keep its own copies of, the most read first.
+    public var mostRead: [UInt64] {
+        let seconds = Double(end - start) / 1e9
+        let least = max(Self.copiedShare * total.operations, Self.copiedHitsPerSecond * seconds)
+        return keys.filter { $0.counts.hits >= least }.sorted { $0.counts.hits > $1.counts.hits }
+            .map(\.hash)
+    }
+
     /// Creates an empty report of a sub-window.
     public init(start: Int64, end: Int64) {
         self.start = start

@@ -63,6 +63,8 @@ public struct RegionPart: ~Copyable {
     /// The offsets of the items to keep while a segment is being recycled.
     private var kept: [Int] = []
     private var evicted: [Eviction] = []
+    /// The snapshots of hot copies, by their keys' hashes.
+    private var snapshots = Snapshots()
     /// The bucket at which the next sweep begins.
     private var cursor = 0
     /// The number of copies stored in this part of the region.
@@ -166,7 +168,9 @@ public struct RegionPart: ~Copyable {
     }
 
     /// Calls `body` with a key's copy and its value, and counts a read if `body` returns true.
-    public func use(_ key: RawSpan, _ hash: KeyHash, _ body: (RegionCopy, RawSpan) -> Bool) {
+    public func use(
+        _ key: RawSpan, _ hash: KeyHash, _ body: (RegionCopy, UnsafeRawBufferPointer) -> Bool
+    ) {
         let bucket = bucket(of: hash)
         guard let slot = slot(of: hash, in: bucket) else { return }
         let item = item(bucket, slot)
@@ -177,10 +181,23 @@ public struct RegionPart: ~Copyable {
         let value = UnsafeRawBufferPointer(
             start: item + Int(NEAR_ITEM_BYTES) + Self.padded(stored.count),
             count: Int(near_load_relaxed(item + Int(NEAR_ITEM_VALUE_BYTES))))
-        guard body(copy(at: item), value.bytes), case let seen = seenByte(bucket, slot),
+        guard body(copy(at: item), value), case let seen = seenByte(bucket, slot),
             case let reads = near_load_byte(seen), reads < NEAR_SEEN_MOST
         else { return }
         near_store_byte(seen, reads + 1)
+    }
+
+    /// Returns a key's copy with its current snapshot; nil if it has no value or there is no room.
+    public mutating func snapshot(
+        _ key: UnsafeRawBufferPointer, _ hash: KeyHash, _ budget: SnapshotBudget
+    ) -> (copy: RegionCopy, snapshot: Snapshot)? {
+        var found: (RegionCopy, UnsafeRawBufferPointer)?
+        use(key.bytes, hash) { copy, value in
+            if !copy.isMiss { found = (copy, value) }
+            return false
+        }
+        guard let (copy, value) = found else { return nil }
+        return snapshots.take(hash.value, key: key, value: value, budget).map { (copy, $0) }
     }
 
     /// Returns the recent reads of a key's copy, up to 15, or nil if there is no copy.
@@ -215,6 +232,7 @@ public struct RegionPart: ~Copyable {
         steps: Int, isShedding: Bool = false, isVoid: (RegionCopy) -> Bool
     ) {
         guard count > 0 else { return }
+        snapshots.dropUnused()
         let least = isShedding ? Self.sheddingBuckets / shape.parts : 0
         let end = min(shape.buckets, cursor + max(least, shape.buckets / steps + 1))
         for number in cursor..<end {
@@ -266,10 +284,13 @@ public struct RegionPart: ~Copyable {
         }
     }
 
-    /// Updates a hash table entry and then increments its bucket's change counter.
+    /// Updates a hash table entry, ends its snapshot, and increments its bucket's change counter.
     ///
     /// Readers check the counter before and after reading an item to detect a concurrent change.
-    private func change(_ bucket: UnsafeMutableRawPointer, _ slot: Int, to word: UInt64) {
+    private mutating func change(_ bucket: UnsafeMutableRawPointer, _ slot: Int, to word: UInt64) {
+        if !snapshots.isEmpty, self.word(bucket, slot) != 0 {
+            snapshots.end(near_load_relaxed(item(bucket, slot) + Int(NEAR_ITEM_HASH)))
+        }
         near_store_release(bucket + 8 * (slot + 1), word)
         afterStep?()
         near_store_release(bucket, near_load_relaxed(bucket) &+ 1)

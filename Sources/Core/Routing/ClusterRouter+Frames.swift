@@ -169,7 +169,7 @@ extension ClusterRouter {
         let start = request.start
         let isSlowed = request.isSlowed && request.refusal == nil && !request.isDeferred
         let pins = request.finish(text, epoch: forwarder.epoch, at: now.instant, into: &reply)
-        for pin in pins { host.use(pin.shard) { $0.unpin(pin.value.token) } }
+        if !pins.isEmpty { host.unpin(pins) }
         // Only replies to writes are delayed, and those never reference values in a shard.
         guard isSlowed, reply.splices.isEmpty else { return }
         throttle(Array(reply.bytes.unsafeBytes[start...]), of: connection)

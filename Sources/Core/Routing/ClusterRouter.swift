@@ -11,6 +11,7 @@
 //     LoopOutages       soft answers and owed deletes, while a key has no owner
 //     GatheredLine      a multi-key retrieval whose keys have several owners
 //     CopyKeeper        copies of other nodes' keys; on a near node, through its `NearKeeper`
+//     LoopCopies        the loop's own copies of its hottest keys, which it reads without a lock
 //     DeferredCommands  writes that wait until copies of this node's keys are invalidated
 //     LoopFills         fill leases, and the reads that wait for them
 //     LoopHandOffs      incoming and outgoing arcs
@@ -35,6 +36,7 @@ public struct ClusterRouter: ~Copyable {
     var loneKey = RetrievalText()
     @usableFromInline var routed = RoutedCommands()
     var copies: CopyKeeper
+    @usableFromInline var loopCopies: LoopCopies
     var deferred: DeferredCommands
     var fills: LoopFills
     var handOffs: LoopHandOffs
@@ -83,9 +85,11 @@ public struct ClusterRouter: ~Copyable {
     ///   - isClustered: False for a standalone node, which serves every key.
     ///   - balance: How to choose among the nodes that can answer a read.
     ///   - parser: Parses the commands that other nodes refuse and send back.
+    ///   - snapshots: The memory for the loops' own copies, which all loops of a node share.
     public init(
         _ host: any RouterHost, id: NodeID, bootID: UInt64, isClustered: Bool = true,
-        balance: ReadBalance = .twoChoices, parser: RequestParser = RequestParser()
+        balance: ReadBalance = .twoChoices, parser: RequestParser = RequestParser(),
+        snapshots: SnapshotBudget = SnapshotBudget()
     ) {
         self.host = host
         leases = host.leaseCells
@@ -94,6 +98,7 @@ public struct ClusterRouter: ~Copyable {
         isActive = isClustered
         forwarder = Forwarder(of: id, parser: parser)
         copies = CopyKeeper(host, balance)
+        loopCopies = LoopCopies(snapshots)
         deferred = DeferredCommands(host)
         fills = LoopFills(host)
         outages = LoopOutages(host)

@@ -117,8 +117,15 @@ extension ShardSet {
 
     /// Empties `reply` and unpins the shard values that it references.
     func drop(_ reply: inout ReplyBuffer) {
-        for splice in reply.splices { use(splice.shard) { $0.unpin(splice.value.token) } }
+        unpin(reply.splices)
         reply.removeAll()
+    }
+
+    /// Unpins those of a reply's values that belong to shards.
+    func unpin(_ splices: [Splice]) {
+        for splice in splices where splice.isPinned {
+            use(splice.shard) { $0.unpin(splice.value.token) }
+        }
     }
 }
 

@@ -11,6 +11,7 @@ extension Store {
     /// - Returns: True if more work may be ready now.
     public mutating func maintain(at now: Instant) -> Bool {
         record?.latestVersion = latestVersion
+        noteSnapshotReads(at: now)
         if stepReopening(at: now) { return true }
         sealEnded(at: now)
         if freeEndedSegment(at: now) || sweep(at: now) || clearSampled(at: now) { return true }

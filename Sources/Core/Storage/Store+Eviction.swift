@@ -15,6 +15,7 @@ extension Store {
     /// Evicts the least valuable items of one segment; false if there is nothing to evict.
     mutating func evict(at now: Instant) -> Bool {
         if dropUnread() { return true }
+        noteSnapshotReads(at: now)
         // Skip pinned segments, inspecting each only once.
         let end = nextSequence
         while let slot = nextToWeigh(before: end) {
@@ -181,10 +182,11 @@ extension Store {
         return bytes
     }
 
-    /// Counts an eviction, and logs it if a client is watching.
+    /// Counts an eviction, ends the item's snapshot, and logs it if a client is watching.
     ///
     /// `now` is nil for an eviction from a full index chain; `evictedSeconds` then stays unchanged.
     mutating func evicted(_ layout: ItemLayout, frequency: Int, at now: Instant? = nil) {
+        endSnapshot(of: layout)
         counts.evictions &+= 1
         if layout.expiry != .never { counts.evictedNonzero &+= 1 }
         if let now { counts.evictedSeconds = Self.second(now) &- layout.accessSecond }

@@ -121,6 +121,7 @@ extension Store {
     }
 
     mutating func updateFloor() {
+        snapshots.endAll()
         floor = hasUnsweptFlushes ? max(minVersion, flushed.newest) : minVersion
     }
 

@@ -22,6 +22,7 @@ extension Store {
         let old = key.withUnsafeBytes { locate($0, mixed) }
         if let old, canOverwrite(old, with: shape, attributes, at: now) {
             let slot = Index.position(old.word).slot
+            snapshots.end(mixed)
             old.layout.writeHeader(shape, attributes, second: second)
             Self.copy(value, to: old.layout.valueStart)
             note(attributes, in: slot)
@@ -77,6 +78,7 @@ extension Store {
         let fetched = old.wasFetched
         let access = old.accessSecond
         if shape.options == old.options {
+            endSnapshot(of: hash)
             old.writeHeader(shape, attributes, second: access)
             if fetched { old.noteRead(second: access) }
             note(attributes, in: Index.position(item.word).slot)
@@ -94,6 +96,7 @@ extension Store {
     /// Removes an item.
     public mutating func remove(_ item: Item) {
         let position = Index.position(item.word)
+        endSnapshot(of: item.layout)
         index.remove(item.word)
         bury(item.layout, at: position)
     }
@@ -105,6 +108,7 @@ extension Store {
         _ position: ItemPosition, _ fresh: ItemLayout, _ bytes: Int, replacing old: Item?,
         _ mixed: UInt64, _ attributes: ItemAttributes
     ) -> Item {
+        snapshots.end(mixed)
         let info = info(position.slot)
         info.pointee.liveBytes &+= bytes
         info.pointee.liveItems &+= 1

@@ -36,6 +36,8 @@ public struct Store: ~Copyable {
     var floor = Version.lowest
     /// Prefixes that were flushed.
     var flushed: FlushedPrefixes
+    /// The snapshots of hot items, by their mixed hashes.
+    var snapshots = Snapshots()
     /// The sweep that removes flushed items.
     var flushSweep = FlushSweep()
 

@@ -23,6 +23,10 @@ enum LoopCounter: Int, CaseIterable {
     case connectionYields
     /// Reads served from this node's copies of other nodes' hot keys.
     case copyReads
+    /// Reads that the loop answered from its own copies of hot keys.
+    case lockFreeReads
+    /// The other reads that it answered without a shard: from a near node's shared memory.
+    case regionHits, regionMisses
     /// The estimated number of reads that local programs served from shared memory.
     case nearReads
     /// Copies of other nodes' keys held or being fetched here, and local keys copied to other

@@ -88,6 +88,8 @@ struct ShardTable: Sendable {
     /// A handle to the shards for event loops, stored as a plain value to avoid reference counting.
     let access: ShardAccess
     let pool: SharedPool
+    /// The memory for the loops' own copies of hot keys.
+    let snapshots: SnapshotBudget
     let memories: [StoreMemory]
     let segmentBytes: Int
     private let shape: MemoryShape
@@ -111,6 +113,7 @@ struct ShardTable: Sendable {
         let shape = MemoryShape(configuration.memory)
         let (limit, shards) = (shape.limitBytes, shape.shards)
         self.shape = shape
+        snapshots = SnapshotBudget(memoryBytes: limit)
         let geometry = shape.geometry
         segmentBytes = geometry.segmentBytes
         self.file = file

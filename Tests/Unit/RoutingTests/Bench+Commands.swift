@@ -71,6 +71,28 @@ extension Bench {
         return execution
     }
 
+    /// Offers a read to the loop's own copy until that may exist, and returns its last reply.
+    ///
+    /// `route` is nil for a key of this node.
+    func readHot(
+        _ read: KeyedCommand, _ route: KeyRoute? = nil, region: Int? = nil,
+        notBefore: Version = .lowest, of connection: ConnectionNumber, tries: Int = 17
+    ) -> String? {
+        router.listHotKeys([read.hash])
+        let handle = handle(connection)
+        defer { reply.removeAll() }
+        for _ in 0..<tries {
+            let result =
+                if let route {
+                    router.readHot(read, route, of: handle, region: region, reply: &reply)
+                } else {
+                    router.readHot(read, notBefore: notBefore, of: handle, reply: &reply)
+                }
+            if result != nil { return String(decoding: reply.bytes.unsafeBytes, as: UTF8.self) }
+        }
+        return nil
+    }
+
     /// Returns where a client's single-key command is served.
     func place(_ text: String, of connection: ConnectionNumber) -> KeyPlace {
         var handle = handle(connection)

@@ -127,6 +127,24 @@ import Testing
         #expect(readers(try bench.key(of: 2)) == [2])
     }
 
+    @Test("a loop's own copy ends with the holder's copy or its lease", arguments: [true, false])
+    func endsLoopCopy(isInvalidated: Bool) throws {
+        let (key, session) = try hold()
+        let (client, route) = (bench.connect(), route(key))
+        let read = { [bench] in
+            bench.withCommand("get \(key)\r\n") { bench.readHot($0, route, of: client) }
+        }
+        #expect(read()?.hasPrefix("VALUE \(key) ") == true)
+        if isInvalidated {
+            let request = CoherenceMessage.Invalidation(
+                session: session, id: 4, hash: bench.hash(key))
+            _ = try bench.hear(.invalidation(request), from: 1, over: bench.connect(isPeer: true))
+        } else {
+            bench.pass(milliseconds: 2_000)
+        }
+        #expect(read() == nil)
+    }
+
     @Test("a copy has ended, here and in shared memory, before its owner is told so")
     func invalidates() throws {
         let (key, session) = try hold()

@@ -131,7 +131,6 @@ import Testing
         #expect(send(get) == hit)
         #expect(
             bench.host.regions.map(\.count) == [1, 0] && bench.host.shard.remoteCopies.count == 0)
-        #expect(bench.host.shard.counters.getHits == 1)
         #expect(send(get, region: 1) == nil)
     }
 
@@ -177,6 +176,20 @@ import Testing
         #expect(send(get) == hit)
         bench.pass(milliseconds: 6)
         #expect(send(get) == nil)
+    }
+
+    @Test(
+        "a loop's own copy serves one account, and ends with the region's copy or its lease",
+        arguments: [true, false])
+    func endsLoopCopy(isInvalidated: Bool) throws {
+        try hold()
+        let route = KeyRoute.member(bench.place(1), isToHolder: false)
+        let read = { [bench, get, client] (region: Int) in
+            bench.withCommand(get) { bench.readHot($0, route, region: region, of: client) }
+        }
+        #expect(read(0) == hit && read(1) == nil && read(0) == hit)
+        if isInvalidated { _ = try invalidate() } else { bench.pass(milliseconds: 2_000) }
+        #expect(read(0) == nil)
     }
 
     @Test("an invalidation removes the copy and reports its reads")
@@ -305,5 +318,5 @@ extension ClusterRouter {
     /// Takes only the step of a dispatch that reads shared memory.
     fileprivate mutating func answer(
         _ read: NearRead, of connection: ConnectionNumber?, into reply: inout ReplyBuffer
-    ) -> CommandResult? { copies.answer(read, of: connection, forwarder, into: &reply.bytes) }
+    ) -> CommandResult? { copies.answer(read, of: connection, forwarder, into: &reply) }
 }

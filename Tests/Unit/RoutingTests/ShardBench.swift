@@ -41,6 +41,8 @@ final class ShardBench: RouterHost, NearHost {
     var lease = ServeLease(end: Instant(nanoseconds: .max / 2), settled: .max, delivered: .max)
     var (isAlone, copiesHotKeys) = (false, true)
     var news: [RouterEvent] = []
+    /// The number of times that the router has asked for the shard, which takes its lock.
+    var locks = 0
     /// The shared memory, which makes the node a near node.
     var regions: [BenchRegion] = []
     var fetches = NearFetches(window: 1_024, secret: 7)
@@ -108,7 +110,8 @@ final class ShardBench: RouterHost, NearHost {
     }
 
     func use<Result: Sendable>(_ number: Int, _ body: (inout ShardInstance) -> Result) -> Result {
-        body(&shard)
+        locks += 1
+        return body(&shard)
     }
 
     func useOutageLedger<Result: Sendable>(_ body: (inout OutageLedger) -> Result) -> Result {

@@ -87,7 +87,7 @@ extension ClusterRouter {
             let read = NearRead(
                 command: command, region: region, member: member, isToHolder: isToHolder,
                 waitsAfterMiss: fillMilliseconds != nil)
-            let result = copies.answer(read, of: connection.queue, forwarder, into: &reply.bytes)
+            let result = copies.answer(read, of: connection.queue, forwarder, into: &reply)
             if let result { return .answered(result, isFromRegion: true) }
         }
         let queue = queue(of: &connection)

@@ -3,6 +3,7 @@
 public import Coherence
 public import DataPlane
 public import MemcacheProtocol
+internal import NearRegion
 public import Primitives
 
 /// A parsed command and the input that it was parsed from.
@@ -129,6 +130,21 @@ public struct KeyedCommand {
         guard shard.hasCopy(key.bytes, hash, under: leases, at: now.instant) else { return false }
         _ = run(in: &shard, at: Moment(now, notBefore: .lowest), reply: &reply)
         return true
+    }
+
+    /// Appends the reply that a copy outside the shards gives to this read.
+    @inline(__always)
+    func answer(with copy: RegionCopy, _ value: CopiedValue, into reply: inout ReplyBuffer) {
+        switch form {
+        case .retrieval(let verb, _, _):
+            copy.append(verb, key: key.bytes, value: value, to: &reply)
+        case .text(let line), .plainMetaGet(let line):
+            let input = line.input
+            copy.append(
+                line.command.pointee, line: input.bytes, key: key.bytes, value: value, to: &reply)
+        case .binary(_, let head):
+            copy.append(head.pointee, key: key.bytes, value: value, to: &reply)
+        }
     }
 
     /// True if the command is a read that a copy can answer.

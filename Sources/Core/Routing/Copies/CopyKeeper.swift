@@ -77,13 +77,16 @@ struct CopyKeeper: ~Copyable {
     /// Answers a near node's read from shared memory, unless it would overtake an earlier command.
     mutating func answer(
         _ read: NearRead, of connection: ConnectionNumber?, _ forwarder: borrowing Forwarder,
-        into output: inout ByteWriter
+        into reply: inout ReplyBuffer
     ) -> CommandResult? {
         let hash = read.command.hash
         if let connection, forwarder.replies.mustFollow(hash, of: connection) { return nil }
         let isHot = roles.holds(hot: hash)
-        return near?.answer(read, isHot: isHot, forwarder, into: &output)
+        return near?.answer(read, isHot: isHot, forwarder, into: &reply)
     }
+
+    /// Counts a read that the loop's own copy answered in place of shared memory.
+    mutating func countNearHit() { near?.hits += 1 }
 
     /// Moves a near node's hot key from its shard back to shared memory if its value has shrunk.
     mutating func reviewSize(of read: KeyedCommand, at now: Instant) {

@@ -33,7 +33,7 @@ struct NearKeeper {
     /// The hot keys whose values do not fit in a region, so that the shards keep their copies.
     var large: [KeyHash] = []
     /// The reads that this loop has answered and not yet reported.
-    private var hits: UInt64 = 0
+    var hits: UInt64 = 0
     /// The number of reads that programs had reported at the last ``tend(_:)``.
     private var programReads: UInt64 = 0
     private var nextTending = Instant(nanoseconds: .min)
@@ -66,7 +66,7 @@ struct NearKeeper {
     /// Answers a read from a copy, or returns nil and may ask for one in the link's next frame.
     mutating func answer(
         _ read: NearRead, isHot: Bool, _ forwarder: borrowing Forwarder,
-        into output: inout ByteWriter
+        into reply: inout ReplyBuffer
     ) -> CommandResult? {
         guard let leases = host.leaseCells, forwarder.links.number(at: read.member) != nil else {
             return nil
@@ -77,8 +77,8 @@ struct NearKeeper {
             part.use(key.bytes, hash) { copy, value in
                 (isKnown, isValid) = (true, read.region.serves(copy, under: leases, at: now))
                 guard isValid, !copy.isMiss || read.acceptsMiss else { return false }
-                read.answer(with: copy, value, into: &output)
-                result = CommandResult(copy.isMiss ? .miss : .hit, valueCount: value.byteCount)
+                read.command.answer(with: copy, CopiedValue(value), into: &reply)
+                result = CommandResult(copy.isMiss ? .miss : .hit, valueCount: value.count)
                 return true
             }
         }
@@ -87,7 +87,6 @@ struct NearKeeper {
             return nil
         }
         hits += 1
-        host.use(hash) { $0.counters.countRead(isHit: result.outcome == .hit) }
         return result
     }
 

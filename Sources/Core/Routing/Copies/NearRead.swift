@@ -1,8 +1,6 @@
 // A read on a near node, and the node's state that its event loops share.
 public import Coherence
-internal import DataPlane
 internal import MemcacheProtocol
-internal import NearRegion
 internal import Primitives
 
 /// An event loop's access to the fetches and regions of a node that shares memory.
@@ -40,19 +38,4 @@ struct NearRead {
 
     /// True if the owner's reply contains the value.
     var bringsValue: Bool { !isToHolder && meta?.has("v") != false }
-
-    /// Appends the reply that a copy gives.
-    func answer(with copy: RegionCopy, _ value: RawSpan, into output: inout ByteWriter) {
-        let key = command.key
-        switch command.form {
-        case .retrieval(let verb, _, _):
-            copy.append(verb, key: key.bytes, value: value, to: &output)
-        case .text(let line), .plainMetaGet(let line):
-            let input = line.input
-            copy.append(
-                line.command.pointee, line: input.bytes, key: key.bytes, value: value, to: &output)
-        case .binary(_, let head):
-            copy.append(head.pointee, key: key.bytes, value: value, to: &output)
-        }
-    }
 }

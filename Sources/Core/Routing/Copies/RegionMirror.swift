@@ -7,6 +7,7 @@
 // 2. An invalidated copy leaves all regions, followed by a fence, before the acknowledgement.
 
 public import Coherence
+internal import DataPlane
 public import NearRegion
 public import Primitives
 
@@ -36,6 +37,17 @@ extension MirroredRegion {
         let distance = clockDistance
         let (sum, isBeyond) = instant.nanoseconds.addingReportingOverflow(distance)
         return isBeyond ? (distance < 0 ? 0 : UInt64.max) : UInt64(clamping: sum)
+    }
+
+    /// Returns the snapshot of a key's copy; nil if there is no value or no room.
+    func snapshot(
+        _ key: UnsafeRawBufferPointer, _ hash: KeyHash, _ budget: SnapshotBudget
+    ) -> ItemSnapshot? {
+        var found: (copy: RegionCopy, snapshot: Snapshot)?
+        withPart(of: hash) { found = $0.snapshot(key, hash, budget) }
+        guard let (copy, snapshot) = found else { return nil }
+        let end = Int64(clamping: Int128(copy.expiry) - Int128(clockDistance))
+        return ItemSnapshot(snapshot, copy, version: .lowest, end: Instant(nanoseconds: end))
     }
 
     /// Returns true if a copy is unexpired and its session has a lease, as programs check it.

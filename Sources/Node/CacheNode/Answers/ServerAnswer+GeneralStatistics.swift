@@ -143,6 +143,7 @@ extension ServerAnswer {
             ("kiln_protocol_errors", totals[.protocolErrors]),
             ("kiln_blocked_connections", totals[.blockedConnections]),
             ("kiln_turns", totals[.turns]), ("kiln_keys", totals[.keys]),
+            ("kiln_lock_free_reads", totals[.lockFreeReads]),
             ("kiln_longest_turn_us", (totals[.longestTurn] + 999) / 1000),
             // No `kiln_` prefix: scripts that measure index growth look for this exact name.
             ("index_growth_pause_max_us", (totals[.indexGrowthPause] + 999) / 1000),

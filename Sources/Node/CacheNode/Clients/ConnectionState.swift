@@ -392,7 +392,8 @@ struct ClientAccess {
     /// True if the client hung up after a long wait, so that its values must not be stored.
     fileprivate(set) var hasGivenUp = false
     /// The cached shared-memory region of the account, and the generation that it was looked up in.
-    fileprivate(set) var region: SharedRegion?
+    fileprivate(set) var region: SharedRegion? { didSet { regionNumber = region?.number } }
+    private(set) var regionNumber: Int?
     fileprivate(set) var regionGeneration = -1
     /// True once the client has received the region's file descriptors.
     fileprivate(set) var hasRegion = false

@@ -82,6 +82,16 @@ extension LoopClients {
         return region(of: connection, regions)
     }
 
+    /// Returns the number of the region that a connection last used, if that is still open.
+    ///
+    /// Unlike ``region(of:)``, this changes no reference count that the loops share.
+    @inline(__always)
+    func regionNumber(of connection: ConnectionPointer) -> Int? {
+        let generation = shared.regions?.generation.load(ordering: .acquiring)
+        return connection.state.access.regionGeneration == generation
+            ? connection.state.access.regionNumber : nil
+    }
+
     /// Returns the region of a connection's account, which the account's first read creates.
     func provideRegion(for connection: ConnectionPointer) -> SharedRegion? {
         if let region = region(of: connection) { return region }

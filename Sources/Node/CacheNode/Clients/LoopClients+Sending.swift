@@ -85,7 +85,7 @@ extension LoopClients {
         for splice in splices {
             if splice.isExternal {
                 shared.restart.inheritedReplies.release(shared.shards.pool)
-            } else {
+            } else if splice.isPinned {
                 shards.withShard(splice.shard) { $0.unpin(splice.value.token) }
             }
         }

@@ -23,6 +23,8 @@ extension DataLoop {
         for position in 0..<count where batch.entries[position].shard >= 0 {
             lookups &+= 1
             let entry = batch.entries + position
+            // Prefetching a hot key's lock would take its cache line from the other cores.
+            if router.mayBeHot(entry.pointee.hash) { continue }
             shards.prefetch(Int(entry.pointee.shard))
             probes[Int(entry.pointee.shard)].prefetchItem(entry.pointee.hash)
         }
@@ -44,6 +46,19 @@ extension DataLoop {
         clients.closeCutConnections(&router)
         guard !connection.state.isClosed else { return }
         clients.assignReplyBuffer(for: connection, &router)
+        if !router.mayBeHot(entry.pointee.hash) || !readHot(entry, connection) {
+            executeStep(entry, connection)
+        }
+        if clients.reply.count > Self.deliverBytes && router.served == nil {
+            sendGathered()
+            clients.deliver(&router)
+        }
+    }
+
+    @inline(__always)
+    private mutating func executeStep(
+        _ entry: UnsafeMutablePointer<BatchEntry>, _ connection: ConnectionPointer
+    ) {
         switch entry.pointee.step {
         case .key(let key):
             retrieve(entry, key, connection)
@@ -75,10 +90,6 @@ extension DataLoop {
             break
         case .requestStart, .requestEnd, .requestRefused:
             executeFraming(entry, connection)
-        }
-        if clients.reply.count > Self.deliverBytes && router.served == nil {
-            sendGathered()
-            clients.deliver(&router)
         }
     }
 

@@ -89,20 +89,42 @@ extension DataLoop {
         case .forwarded, .awaitsFill:
             countClientKey(of: entry)
             counters.add(.forwardedKeys, 1)
-        case .answered(let result, _):
+        case .answered(let result, let isFromRegion):
             isAnswered = true
-            if sampling.detector.countDown() { takeSample(entry, key, result, replyStart: before) }
-            countClientKey(of: entry)
-            counters.add(.copyReads, 1)
-            counters.add(.savedBytes, key.count + max(0, clients.reply.count - before))
+            if isFromRegion {
+                counters.add(result.outcome == .hit ? .regionHits : .regionMisses, 1)
+            }
+            countCopyRead(entry, step, result, replyStart: before, isLockFree: false)
         }
+        finish(step, verb, isAnswered: isAnswered)
+    }
+
+    /// Counts a read of another node's key that a copy on this node answered.
+    @inline(__always)
+    mutating func countCopyRead(
+        _ entry: UnsafeMutablePointer<BatchEntry>, _ step: RoutedCommand, _ result: CommandResult,
+        replyStart: Int, isLockFree: Bool
+    ) {
+        let key = step.key.bytes
+        if sampling.detector.countDown() {
+            takeSample(entry, key, result, replyStart: replyStart, isLockFree: isLockFree)
+        }
+        countClientKey(of: entry)
+        counters.add(.copyReads, 1)
+        counters.add(.savedBytes, key.count + max(0, clients.reply.count - replyStart))
+    }
+
+    /// Ends a routed command, unless more keys of its retrieval follow.
+    @inline(__always)
+    mutating func finish(_ step: RoutedCommand, _ verb: Verb, isAnswered: Bool) {
         guard step.form != .innerKey else { return }
         if step.form == .lastKey || step.form == .onlyKey && isAnswered { endRetrieval() }
         noteExecuted(verb)
     }
 
+    /// Returns the form in which the client sent a routed command or key.
     @inline(__always)
-    private func form(of step: RoutedCommand, _ entry: UnsafeMutablePointer<BatchEntry>)
+    func form(of step: RoutedCommand, _ entry: UnsafeMutablePointer<BatchEntry>)
         -> KeyedCommand.Form
     {
         switch step.form {

@@ -13,14 +13,15 @@ extension DataLoop {
     @inline(never)
     mutating func takeSample(
         _ entry: UnsafeMutablePointer<BatchEntry>, _ key: UnsafeRawBufferPointer,
-        _ result: CommandResult, _ command: UnsafeMutablePointer<Command>? = nil, replyStart: Int
+        _ result: CommandResult, _ command: UnsafeMutablePointer<Command>? = nil, replyStart: Int,
+        isLockFree: Bool = false
     ) {
         let verb = entry.pointee.verb
         // If part of a long reply was already sent, only the remainder is counted.
         let replied = clients.reply.count - min(replyStart, clients.reply.count)
         record(
             key, entry.pointee.hash, isWrite: verb.changesItem(command),
-            isHit: result.outcome == .hit,
+            isHit: result.outcome == .hit, isLockFree: isLockFree,
             byteCount: verb.hasDataBlock ? command?.pointee.valueCount ?? 0 : replied,
             windows[Int(entry.pointee.window)].connection)
     }
@@ -37,13 +38,15 @@ extension DataLoop {
 
     @inline(__always)
     private mutating func record(
-        _ key: UnsafeRawBufferPointer, _ hash: KeyHash, isWrite: Bool, isHit: Bool, byteCount: Int,
+        _ key: UnsafeRawBufferPointer, _ hash: KeyHash, isWrite: Bool, isHit: Bool,
+        isLockFree: Bool = false, byteCount: Int,
         _ connection: ConnectionPointer
     ) {
-        let sample = KeySample(
+        var sample = KeySample(
             hash: hash.value, isWrite: isWrite, isHit: isHit, byteCount: byteCount,
             client: UInt64(connection.pointee.number),
             arc: router.arc(of: key.bytes, hash))
+        sample.isLockFree = isLockFree
         sampling.record(sample, key: key)
     }
 }

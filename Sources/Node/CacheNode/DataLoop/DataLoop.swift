@@ -102,7 +102,7 @@ struct DataLoop: ~Copyable {
         router = ClusterRouter(
             host, id: shared.cluster?.member.id ?? NodeID(0), bootID: shared.cluster?.bootID ?? 0,
             isClustered: shared.cluster != nil, balance: shared.configuration.balance,
-            parser: parser.forNodes)
+            parser: parser.forNodes, snapshots: shared.shards.snapshots)
         router.waitsForCopies = !UnsafeSwitches.active.contains(.answersBeforeRound)
         clients = LoopClients(shared, loop: number, epoll: epoll)
         traffic = PeerTraffic(clients, parser.forNodes)
@@ -181,7 +181,7 @@ struct DataLoop: ~Copyable {
         processWindows()
         if now.instant >= nextTick || hasMaintenance { tick() }
         if now.instant >= sampling.subWindowEnd || sampling.detector.isFull {
-            sampling.endSubWindow(at: now.instant)
+            router.listHotKeys(sampling.endSubWindow(at: now.instant))
         }
         if !clients.closed.isEmpty { clients.freeClosed() }
         if router.isActive { finishRouting(connections, isQuiet: isQuiet) }

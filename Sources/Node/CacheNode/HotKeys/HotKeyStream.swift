@@ -128,6 +128,7 @@ struct HotKeyStream: ReplyStream {
         json.add("copies", facts.holders.map { shared.clientName(of: $0.node) })
         json.add("holders", facts.holders.map { WhyAnswer.holder($0, shared) })
         json.add("benefit", facts.benefit)
+        json.add("lock_free_share", row.rates.lockFreeShare)
         json.add("pinned", facts.isPinned)
         json.add("state", row.key == nil ? "seen" : facts.state)
         json.add("since", row.key == nil ? Int(now.unixSeconds) : Int(facts.since))

@@ -48,8 +48,10 @@ struct LoopSampling: ~Copyable {
     }
 
     /// Publishes the counts for the current sampling interval and starts the next interval.
+    ///
+    /// - Returns: The keys that the loop reads most.
     @inline(never)
-    mutating func endSubWindow(at now: Instant) {
+    mutating func endSubWindow(at now: Instant) -> [KeyHash] {
         let time = shared.clock.threadNanoseconds
         publishReads(at: now)
         let hasCopies = shared.total(.copies) > 0 || shared.total(.heldKeys) > 0
@@ -60,6 +62,7 @@ struct LoopSampling: ~Copyable {
         subWindowEnd = HotKeyDetector.end(ofSubWindowAt: now)
         shared.hotKeys.put(report, loop: number)
         endRegionSubWindow(at: now)
+        return report.mostRead.map(KeyHash.init(value:))
     }
 
     // MARK: Estimates by prefix

@@ -35,6 +35,7 @@ enum WhyAnswer {
         json.add("copies", tracked?.copies ?? 1)
         json.add("holders", known.holders.map { holder($0, shared) })
         json.add("benefit", known.benefit)
+        json.add("lock_free_share", listed?.rates.lockFreeShare ?? 0)
         let node = onlyNode(tracked, known, settings, shared)
         json.add("arrives_only_at", optional: node)
         json.add("advice", optional: node.map { _ in KeyArrival.advice })

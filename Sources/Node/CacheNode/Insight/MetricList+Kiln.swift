@@ -100,6 +100,10 @@ extension MetricList {
         counter(
             "kiln_copy_reads_total", "Reads served from this node's copies.", totals[.copyReads])
         counter(
+            "kiln_lock_free_reads_total",
+            "Reads that threads served from their own copies of hot keys.",
+            totals[.lockFreeReads])
+        counter(
             "kiln_near_reads_total",
             "Reads that local programs served from memory shared with the node.",
             totals[.nearReads])

@@ -44,6 +44,8 @@ struct NodeTotals: Sendable {
                     ? max(loops[counter.rawValue], value) : loops[counter.rawValue] &+ value
             }
         }
+        shards.addReads(
+            hits: self[.lockFreeReads] &+ self[.regionHits], misses: self[.regionMisses])
     }
 
     private mutating func add(_ part: ShardSummary) {

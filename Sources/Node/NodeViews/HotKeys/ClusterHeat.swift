@@ -47,6 +47,7 @@ package struct ClusterHeat: Sendable {
         for place in heat.keys.indices {
             heat.keys[place].reads = min(heat.keys[place].reads, heat.operations)
             heat.keys[place].hits = min(heat.keys[place].hits, heat.operations)
+            heat.keys[place].lockFreeHits = min(heat.keys[place].lockFreeHits, heat.operations)
             heat.keys[place].bytes = min(heat.keys[place].bytes, heat.bytes)
         }
         reports.append((node, heat))
@@ -105,6 +106,7 @@ package struct ClusterHeat: Sendable {
             var counts = KeyCounts()
             counts.reads = key.reads
             counts.hits = key.hits
+            counts.lockFreeHits = key.lockFreeHits
             counts.misses = max(0, key.reads - key.hits)
             counts.bytes = key.bytes
             return LoopReport.Key(
@@ -140,7 +142,8 @@ package struct ClusterHeat: Sendable {
             keys[owner].append(
                 .init(
                     key: key.key, reads: key.rates.reads * seconds,
-                    hits: key.rates.hits * seconds, bytes: key.rates.bytes * seconds))
+                    hits: key.rates.hits * seconds, bytes: key.rates.bytes * seconds,
+                    lockFreeHits: key.rates.lockFreeHits * seconds))
         }
         let arcs = ArcHeat.answered(loops, table)
         return table.topology.members.indices.compactMap { index in

@@ -56,6 +56,7 @@ extension HotKeyAggregator.State {
         told.reads = key.rates.reads
         told.writes = key.rates.writes
         told.hits = key.rates.hits
+        told.lockFreeHits = key.rates.lockFreeHits
         told.misses = key.rates.misses
         told.bytes = key.rates.bytes
         told.error = key.rates.error
@@ -87,7 +88,7 @@ extension CoherenceMessage.Account.Key {
     }
 
     /// The approximate encoded size in bytes.
-    var wireBytes: Int { key.count + state.utf8.count + 110 + 24 * holders.count }
+    var wireBytes: Int { key.count + state.utf8.count + 119 + 24 * holders.count }
 }
 
 extension CoherenceMessage.Account {
@@ -164,6 +165,7 @@ package struct HotKeyReport: Sendable {
             var rates = KeyCounts()
             (rates.reads, rates.writes) = (key.reads, key.writes)
             (rates.hits, rates.misses) = (key.hits, key.misses)
+            rates.lockFreeHits = key.lockFreeHits
             (rates.bytes, rates.error, rates.clients) = (key.bytes, key.error, key.clients)
             summary.keys.append(
                 HotKeyWindow.Key(

@@ -32,9 +32,16 @@ struct HotKeyRow: Decodable, Equatable, Sendable {
     let benefit: Double?
     /// True if the key is pinned, so that it has copies regardless of its traffic.
     let pinned: Bool?
+    /// The fraction of the key's reads that threads serve from their own copies, without a lock.
+    var lockFreeShare: Double?
 
-    /// The key's state for display, followed by ", pinned" if the key is pinned.
-    var stateText: String { pinned == true ? "\(state), pinned" : state }
+    /// True if most reads of the key take no lock.
+    var isLockFree: Bool { lockFreeShare ?? 0 >= 0.5 }
+
+    /// The key's state for display, followed by ", pinned" and ", lock-free" if they apply.
+    var stateText: String {
+        state + (pinned == true ? ", pinned" : "") + (isLockFree ? ", lock-free" : "")
+    }
 
     /// The value's size with a unit.
     var sizeText: String { valueBytes.map { byteText(Double($0)) } ?? "-" }

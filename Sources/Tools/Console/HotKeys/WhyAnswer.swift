@@ -51,7 +51,7 @@ struct WhyAnswer: ClusterAnswer {
     let because, policy, policyPrefix: String?
     let pinnedCopies: Int?
     let holders: [HotKeyRow.Holder]?
-    let benefit: Double?
+    let benefit, lockFreeShare: Double?
     let arrivesOnlyAt, advice: String?
     let near: Near?
 
@@ -92,6 +92,11 @@ struct WhyAnswer: ClusterAnswer {
             let benefit = percentage(benefit ?? 0)
             lines.append(("copies", holderText(holders)))
             lines.append(("benefit", "\(benefit) of the reads are served by copies"))
+        }
+        if let share = lockFreeShare, share > 0 {
+            lines.append(
+                ("lock-free", "\(percentage(share)) of the reads are served by threads' own copies")
+            )
         }
         if let node = arrivesOnlyAt { lines.append(("arrives", "only at \(printable(node))")) }
         if let advice { lines.append(("advice", printable(advice))) }

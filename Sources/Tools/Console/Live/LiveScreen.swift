@@ -148,6 +148,7 @@ struct LiveScreen {
         "",
         "  +-         the error bound of OPS/S",
         "  R/W        reads and writes, in percent of the key's operations",
+        "  STATE      * means that most reads take no lock",
         "  COPIES     the number of nodes besides the owner that serve the key",
         "  heat       \(heat)",
         "  one hop    the share of a node's client requests that it does not forward",

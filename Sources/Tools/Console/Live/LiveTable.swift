@@ -26,8 +26,9 @@ struct LiveTable {
         Column(title: "SIZE", width: 9, rank: 8) { row, _ in row.sizeText },
         Column(title: "TTL", width: 7, rank: 10) { row, _ in row.ttlS.map { "\($0)s" } ?? "-" },
         Column(title: "STATE", width: 9, isRight: false, rank: 2) { row, _ in
-            // Append "+pin" only to short state names, so that the text fits the column.
-            row.pinned == true && row.state.count < 6 ? "\(row.state)+pin" : row.state
+            // Append marks only to short state names, so that the text fits the column.
+            guard row.state.count < 6 else { return row.state }
+            return row.state + (row.pinned == true ? "+pin" : "") + (row.isLockFree ? "*" : "")
         },
         Column(title: "TREND", width: LiveState.trendLength, rank: 4) { _, trend in
             sparkline(trend)

@@ -91,11 +91,14 @@ final class ClusterLoop {
     private(set) var peers: [ClusterPeer] = []
     /// The client connections, oldest first.
     var connections: [ClusterConnection] = []
+    /// The keys that the loop keeps its own copies of, the latest first.
+    var hotKeys: [KeyHash] = []
 
     init(_ address: LoopAddress, _ id: NodeID, _ memory: ClusterMemory) {
         self.address = address
         host = ClusterHost(memory, loop: address.loop, of: WholeCluster.loopsPerNode)
         router = ClusterRouter(host, id: id, bootID: address.bootID)
+        router.readsBeforeCopying = 1
     }
 
     var number: Int { address.loop }

@@ -144,7 +144,7 @@ extension NearMemory {
     func copy(of key: [UInt8]) -> NearCopy? {
         var found: NearCopy?
         part.use(key.span.bytes, KeyHash(of: key.span.bytes)) { copy, value in
-            let text = value.withUnsafeBytes { String(decoding: $0, as: UTF8.self) }
+            let text = String(decoding: value, as: UTF8.self)
             found = NearCopy(
                 copy: copy, item: copy.isMiss ? nil : StoredValue(value: text, version: copy.cas))
             return false

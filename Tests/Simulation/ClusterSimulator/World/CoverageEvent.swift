@@ -40,7 +40,7 @@ public enum CoverageEvent: Int, CaseIterable, Sendable {
     case uploads, uploadsBuffered, uploadsRedirected, clientFlushes, flushesAwaited
     // Whole nodes: hot copies.
     case copyMessages, readLeases, fetches, fetchesRefused, copiesKept, copiesLent, copyReads
-    case holderReads
+    case holderReads, hotReads, hotReadsOfCopies, hotReadsOfRegions
     case orders, commandsQueued, queuedRefused, roundsSuspended, recalls
     case recallsSpared, leasesOutlived, clocksReadEarly, evictedItemsDeleted
     // Near nodes' copies.
@@ -132,6 +132,7 @@ extension CoverageEvent {
         .framesOfSeveralKeys, .controlsStarved, .readsJoined, .forwardsSentAgain, .peersHeld,
         .commandsRunPaused, .connectionsReset, .copyMessages, .readLeases, .fetches,
         .fetchesRefused, .copiesKept, .copiesLent, .copyReads, .holderReads, .orders,
+        .hotReads, .hotReadsOfCopies, .hotReadsOfRegions,
         .commandsQueued, .queuedRefused, .roundsSuspended, .recalls, .recallsSpared,
         .nearFetches, .nearReads, .knownMisses, .ownCopiesReleased, .copiesReleased,
         .copiesUnprofitable, .directoriesFull, .leasesWithheld, .nearCopiesExpired,

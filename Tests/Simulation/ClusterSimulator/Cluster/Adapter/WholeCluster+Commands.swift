@@ -150,10 +150,20 @@ extension WholeCluster {
         if case .client(let connection) = end, !regions.isEmpty {
             region = regions[connection.client % regions.count]
         }
+        let hotReply = loop.hotReply(for: shard) {
+            end.wire(of: operation).withCommand(key, isPart: isPart) {
+                loop.router.readHot(
+                    $0, route, of: end.routing, region: region?.number, reply: &loop.reply)
+            }
+        }
+        let start = loop.reply.bytes.count
         let outcome = end.wire(of: operation).withCommand(key, isPart: isPart) {
             loop.router.dispatch(
                 $0, route, of: &end.routing, in: loop.host, region: region, reply: &loop.reply)
         }
+        let event: CoverageEvent =
+            if case .copy = route { .hotReadsOfCopies } else { .hotReadsOfRegions }
+        try judge(hotReply: hotReply, as: event, against: start, of: operation, loop)
         switch (outcome, end) {
         case (.answered(let result, let isFromRegion), _):
             if isFromRegion {
@@ -187,12 +197,18 @@ extension WholeCluster {
     ) throws(Finding) -> Bool {
         let (key, shard) = (keys[operation.key], loop.shard(of: hashes[operation.key]))
         let (notBefore, start) = (loop.host.memory.bound(notBefore), loop.reply.bytes.count)
+        let hotReply = loop.hotReply(for: hashes[operation.key]) {
+            end.wire(of: operation).withCommand(key, isPart: isPart) {
+                loop.router.readHot($0, notBefore: notBefore, of: end.routing, reply: &loop.reply)
+            }
+        }
         let snapshot = ClusterExecution.Snapshot(
             key, in: &shard.shard, at: Moment(loop.clocks, notBefore: notBefore))
         let execution = end.wire(of: operation).withCommand(key, isPart: isPart) {
             loop.router.execute(
                 $0, of: &end.routing, notBefore: notBefore, in: &shard.shard, reply: &loop.reply)
         }
+        try judge(hotReply: hotReply, as: .hotReads, against: start, of: operation, loop)
         if execution.hasRun {
             let reply = Array(loop.reply.bytes.unsafeBytes[start...])
             let seen = ClusterExecution(since: snapshot, in: &shard.shard, reply: reply)
