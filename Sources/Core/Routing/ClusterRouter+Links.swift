@@ -23,7 +23,16 @@ extension ClusterRouter {
     /// Fails all requests on a link that broke or could not be opened.
     public mutating func linkClosed(_ link: Int) { forwarder.closed(link) }
 
-    /// Checks a link's timeouts once per iteration; `isReceiving` is true if a reply is arriving.
+    /// The numbers of the links that an iteration must check; a check may append more.
+    @inlinable
+    public var activeLinks: [Int] { _read { yield forwarder.links.active } }
+
+    /// Removes the idle links from ``activeLinks``; call this once their output is sent.
+    public mutating func deactivateIdleLinks() {
+        forwarder.links.deactivateIdle(forwarder.outages, at: forwarder.now)
+    }
+
+    /// Checks an active link's timeouts; `isReceiving` is true if a reply is arriving.
     public mutating func checkLink(_ link: Int, isReceiving: Bool) {
         forwarder.tick(link, isReceiving: isReceiving)
     }
@@ -48,7 +57,7 @@ extension ClusterRouter {
         forwarder.sendMessage(message, to: node)
     }
 
-    /// Sends an encoded message to all other members.
+    /// Sends an encoded message to all members that this node is linked to.
     public mutating func broadcast(_ message: [UInt8]) { forwarder.broadcast(message) }
 
     // MARK: Backpressure

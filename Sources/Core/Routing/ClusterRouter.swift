@@ -3,7 +3,7 @@
 //     frames arrive ────▶ replies complete requests; coherence replies are queued
 //     iteration begins ─▶ read the clock and lease; store and invalidate copies; resume peers
 //     commands ─────────▶ `place`, then `execute` here, or `route` and `dispatch`
-//     iteration ends ───▶ invalidations, fills, retries, hand-offs; then each link's timeouts
+//     iteration ends ───▶ invalidations, fills, retries, hand-offs; then active links' timeouts
 //
 //     Forwarder         forwarded requests, retries and timeouts; contains `ReplyOrder`
 //     Waits             paused connections, parked commands and held replies (`WaitReason`)
@@ -173,7 +173,7 @@ public struct ClusterRouter: ~Copyable {
             effects: &forwarder.effects)
     }
 
-    /// Ends an event loop iteration; the caller then checks link timeouts and sends all output.
+    /// Ends an event loop iteration; the caller then checks the active links and sends their output.
     ///
     /// - Parameter hasRoom: False while the loop's clients have too many unread replies.
     public mutating func finishTurn(hasRoom: Bool = true) {
@@ -188,7 +188,15 @@ public struct ClusterRouter: ~Copyable {
         if forwarder.waits.parked.reasons[.owner] { outages.resend(&forwarder) }
         if outages.waitMilliseconds(forwarder) != nil { outages.step(&forwarder) }
         forwarder.reads.finishTurn(forwarder.links, forwarder.replies.connections, at: now.instant)
-        if handOffs.isActive { handOffs.drive(host, forwarder) }
+        if handOffs.isActive {
+            for departure in handOffs.departures {
+                if let link = forwarder.openLink(to: departure.target) {
+                    forwarder.links.activate(link)
+                }
+            }
+            handOffs.drive(host, forwarder)
+        }
+        forwarder.links.review(forwarder.outages, at: now.instant)
     }
 
     /// Returns the milliseconds until the router's next timer is due, capped at `longest`.
@@ -202,7 +210,8 @@ public struct ClusterRouter: ~Copyable {
         if let due = restart.waitMilliseconds(forwarder) { wait = min(wait, due) }
         if let due = outages.waitMilliseconds(forwarder) { wait = min(wait, due) }
         if deferred.isWaiting { wait = min(wait, DeferredCommands.stepMilliseconds) }
-        let due = min(copies.renewalDue ?? Waits.never, forwarder.waits.nextEnd)
+        let due = min(
+            copies.renewalDue ?? Waits.never, forwarder.waits.nextEnd, forwarder.links.nextReview)
         if due != Waits.never {
             wait = min(wait, max(0, (due.nanoseconds - now.instant.nanoseconds) / 1_000_000 + 1))
         }

@@ -69,6 +69,9 @@ extension ClusterRouter {
 extension Forwarder {
     /// Checks that pending requests match the reply slots that wait for them.
     func checkInvariants() throws(BrokenInvariant) {
+        if let broken = links.brokenInvariant(outages) {
+            throw BrokenInvariant(description: broken)
+        }
         var claims = Claims()
         for (number, place) in links.places.enumerated() {
             guard let link = place else { continue }

@@ -104,10 +104,11 @@ final class Bench {
         router.beginTurn(at: clocks)
         router.finishTurn()
         carryOut()
-        for link in outputs.indices {
+        for link in router.activeLinks {
             router.forwarder.tick(link, isReceiving: isReceiving)
             router.forwarder.resumeBlocked(on: link)
         }
+        router.deactivateIdleLinks()
         settle()
     }
 

@@ -4,6 +4,11 @@ internal import Placement
 public import Primitives
 
 extension Forwarder {
+    /// The time for which a temporary link stays after its last message.
+    private static let temporaryLinkTime = Duration.seconds(5)
+    /// The number of messages that wait for a temporary link to open; more are dropped.
+    static let waitingMessageLimit = 64
+
     // MARK: Opening and closing
 
     /// Sends the requests that were waiting for a link to open.
@@ -19,19 +24,26 @@ extension Forwarder {
         opened.pointee.openings += 1
         // The peer may be a new process with a different clock, so reset the clock offset.
         opened.pointee.state.open(ClockOffset(clock, at: heardAt))
+        links.activate(opened)
+        for message in opened.pointee.waitingMessages { append(message, to: opened) }
+        opened.pointee.waitingMessages = []
         wake(.opening, on: link)
     }
 
     /// Fails all requests on a link that broke or could not be opened.
     public mutating func closed(_ link: Int) {
         guard let closed = links[link] else { return }
+        links.activate(closed)
+        closed.pointee.waitingMessages = []
         for request in closed.pointee.state.close() { lose(request, on: closed) }
         wake(.opening, on: link)
         resumeBlocked(on: link)
     }
 
     mutating func forgetIfRetired(_ number: Int) {
-        guard let link = links[number], link.pointee.isRetiring, !link.pointee.isAwaited else {
+        guard let link = links[number], link.pointee.isRetiring, !link.pointee.isAwaited,
+            now >= link.pointee.keptUntil
+        else {
             return
         }
         closed(number)
@@ -50,16 +62,50 @@ extension Forwarder {
     }
 
     /// Sends an already encoded message to a node if its link is open and not full.
+    ///
+    /// A message from one near node to another, such as a query about hot keys, opens a temporary
+    /// link.
     public mutating func sendMessage(_ message: [UInt8], to node: NodeID) {
-        guard let link = openLink(to: node), link.pointee.output.unsent < OpenLink.outputLimit
+        guard let place = table?.topology.memberIndex(of: node), node != id else {
+            if let link = openLink(to: node) { append(message, to: link) }
+            return
+        }
+        if let link = links.number(at: place).flatMap({ links[$0] }) {
+            return append(message, to: link)
+        }
+        guard let link = temporaryLink(at: place) else { return }
+        link.pointee.keptUntil = now.advanced(by: Self.temporaryLinkTime)
+        if link.pointee.state.open != nil {
+            append(message, to: link)
+        } else if link.pointee.waitingMessages.count < Self.waitingMessageLimit {
+            link.pointee.waitingMessages.append(message)
+        }
+    }
+
+    /// Returns the temporary link to the member with this index, and adds it if necessary.
+    private mutating func temporaryLink(at place: Int) -> UnsafeMutablePointer<Link>? {
+        guard let member = table?.topology.members[place] else { return nil }
+        let known = links.places.firstIndex {
+            $0?.pointee.member.id == member.id && $0?.pointee.member.peer == member.peer
+        }
+        if let known { return links[known] }
+        let number = links.add(to: member)
+        links[number]?.pointee.isRetiring = true
+        effects.append(.connect(link: number))
+        return links[number]
+    }
+
+    private mutating func append(_ message: [UInt8], to link: UnsafeMutablePointer<Link>) {
+        guard link.pointee.state.open != nil, link.pointee.output.unsent < OpenLink.outputLimit
         else { return }
+        links.activate(link)
         PeerFrame(.coherence, epoch: epoch).encode(with: message, into: &link.pointee.output.bytes)
     }
 
-    /// Sends a message to all other members.
+    /// Sends a message to all members that this node is linked to.
     public mutating func broadcast(_ message: [UInt8]) {
-        for member in table?.topology.members ?? [] where member.id != id {
-            sendMessage(message, to: member.id)
+        for number in links.numbers {
+            if let link = links[number] { append(message, to: link) }
         }
     }
 
@@ -74,7 +120,7 @@ extension Forwarder {
     /// Fails the requests on a link that have timed out.
     ///
     /// - Parameters:
-    ///   - link: The link to check; the caller checks each link once per event loop iteration.
+    ///   - link: The link to check; the caller checks each active link once per iteration.
     ///   - isReceiving: True if part of a reply has arrived and more is still arriving.
     public mutating func tick(_ link: Int, isReceiving: Bool) {
         guard let looked = links[link] else { return }
@@ -116,8 +162,9 @@ extension Forwarder {
 
     /// Pauses a connection until the link to a member is less busy.
     mutating func block(_ connection: ConnectionNumber, on member: Int) {
-        guard let number = links.number(at: member) else { return }
-        links[number]?.pointee.hasBlocked = true
+        guard let number = links.number(at: member), let link = links[number] else { return }
+        link.pointee.hasBlocked = true
+        links.activate(link)
         pause(connection, for: .link, on: UInt64(number))
     }
 

@@ -151,6 +151,7 @@ extension Forwarder {
         if request.failure.mayBeSoft && request.line == PendingRequest.noLine {
             request.line = link.pointee.lines.add(text, epoch: epoch)
         }
+        links.activate(link)
         send(request, text, over: open, &link.pointee.output.bytes)
     }
 

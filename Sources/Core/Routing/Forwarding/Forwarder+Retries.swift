@@ -31,6 +31,7 @@ extension Forwarder {
         var retry = ParkedCommand(request, text, for: .owner)
         (retry.due, retry.epoch) = (isFirst ? now : request.nextSending(at: now), epoch)
         let failed = link.flatMap { links[$0] }
+        if let failed { links.activate(failed) }
         if !outages.soften(&retry, isWhole: isWhole, failed, parser, at: now) {
             guard link == nil else { return false }
             retry.end = request.lastSending

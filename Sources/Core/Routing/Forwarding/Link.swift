@@ -64,13 +64,21 @@ struct Link: ~Copyable {
 
     /// The peer, with the address it had when the link was created.
     let member: Member
+    /// The link's place in its ``LinkTable``.
+    let number: Int
+    /// True while the link is in ``LinkTable/active``.
+    var isActive = false
     let output = SendBuffer()
     /// The number of times the link has been opened.
     var openings = 0
     /// True if the peer is suspected to have failed, in which case it gets no requests.
     var isSuspect = false
-    /// True if the peer has left the cluster and the link stays only for outstanding replies.
+    /// True if the link stays only for outstanding replies, or until ``keptUntil``.
     var isRetiring = false
+    /// The time until which a temporary link between two near nodes stays for further messages.
+    var keptUntil = Instant(nanoseconds: .min)
+    /// The messages that wait for a temporary link to open.
+    var waitingMessages: [[UInt8]] = []
     /// The number of requests in flight at which new ones wait.
     let busyRequests: Int
     /// True if connections are paused until this link is less busy.
@@ -110,6 +118,17 @@ struct Link: ~Copyable {
 
     /// True if requests are in flight or held back.
     var isAwaited: Bool { hold != nil || state.open.map { $0.pointee.inFlight > 0 } ?? false }
+
+    /// True if the link is open and has nothing to send, await or check.
+    @inline(__always)
+    func isIdle(_ outages: borrowing OutageState) -> Bool {
+        guard let open = state.open, open.pointee.inFlight == 0, output.unsent == 0 else {
+            return false
+        }
+        return open.pointee.isAnswering && !open.pointee.isLagging && !isRetiring && !hasBlocked
+            && hold == nil && outage == nil
+            && (!outages.isEnabled || open.pointee.watch.isIdle(outages.sightingWanted))
+    }
 }
 
 /// The connection of a link.

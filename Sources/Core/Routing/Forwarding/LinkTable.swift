@@ -3,10 +3,23 @@ public import Placement
 public import Primitives
 
 /// An event loop's links to current members, recently departed members and, if needed, itself.
+///
+/// An iteration visits only the ``active`` links, so that idle ones cost nothing. Code that gives a
+/// link work must therefore ``activate(_:)`` it; `checkInvariants` verifies that.
 public struct LinkTable: ~Copyable {
+    /// The time by which a review of idle links is delayed, so that one review serves many.
+    private static let reviewDelayNanoseconds: Int64 = 100_000_000
+
     private(set) var places: [UnsafeMutablePointer<Link>?] = []
-    /// Maps each member's index in the routing table to its link number, or to -1 for this node.
-    private var numbers: [Int] = []
+    /// Maps each member's index in the routing table to its link number, or to -1 for this node
+    /// and for the members that it is not linked to.
+    private(set) var numbers: [Int] = []
+    /// The numbers of the links that may have work; a link may have been removed since.
+    @usableFromInline private(set) var active: [Int] = []
+    /// The time at which an idle link has to compare clocks.
+    private(set) var nextReview = Waits.never
+    /// The value of ``OutageState/sightingWanted`` that all links have seen.
+    private var sightingWanted = Instant(nanoseconds: .min)
     /// The link to this node itself, for retried requests whose key this node now owns.
     var own: Int?
     /// The number of requests in flight at which a link is backlogged.
@@ -24,13 +37,12 @@ public struct LinkTable: ~Copyable {
     /// Adds a link and returns its number, which may be reused from a removed link.
     mutating func add(to member: Member) -> Int {
         let link = UnsafeMutablePointer<Link>.allocate(capacity: 1)
-        link.initialize(to: Link(member: member, busyRequests: busyRequests))
-        guard let free = places.firstIndex(where: { $0 == nil }) else {
-            places.append(link)
-            return places.count - 1
-        }
-        places[free] = link
-        return free
+        let number = places.firstIndex { $0 == nil } ?? places.count
+        link.initialize(to: Link(member: member, number: number, busyRequests: busyRequests))
+        if number == places.count { places.append(link) } else { places[number] = link }
+        link.pointee.isActive = active.contains(number)
+        activate(link)
+        return number
     }
 
     mutating func remove(_ number: Int) {
@@ -45,13 +57,74 @@ public struct LinkTable: ~Copyable {
         places.indices.contains(number) ? places[number] : nil
     }
 
+    // MARK: Active links
+
+    /// Makes the following iterations visit a link, until it is idle again.
+    @inline(__always)
+    mutating func activate(_ link: UnsafeMutablePointer<Link>) {
+        guard !link.pointee.isActive else { return }
+        link.pointee.isActive = true
+        active.append(link.pointee.number)
+    }
+
+    @inline(never)
+    mutating func activateAll() {
+        for case let link? in places { activate(link) }
+        nextReview = Waits.never
+    }
+
+    /// Activates all links if their clocks are due, or an outage concerns every link.
+    @inline(__always)
+    mutating func review(_ outages: borrowing OutageState, at now: Instant) {
+        guard
+            now >= nextReview || sightingWanted != outages.sightingWanted
+                || outages.hasLostLease && outages.isEnabled
+        else { return }
+        sightingWanted = outages.sightingWanted
+        activateAll()
+    }
+
+    /// Removes the idle links from ``active``.
+    mutating func deactivateIdle(_ outages: borrowing OutageState, at now: Instant) {
+        var kept = 0
+        for position in active.indices {
+            guard let link = self[active[position]] else { continue }
+            if link.pointee.isIdle(outages), let open = link.pointee.state.open {
+                link.pointee.isActive = false
+                let due = max(open.pointee.refreshDue, now).nanoseconds
+                nextReview = min(
+                    nextReview, Instant(nanoseconds: due + Self.reviewDelayNanoseconds))
+            } else {
+                if kept != position { active[kept] = active[position] }
+                kept += 1
+            }
+        }
+        while active.count > kept { active.removeLast() }
+    }
+
+    /// Describes a link that has work and would not be visited, or returns nil if there is none.
+    func brokenInvariant(_ outages: OutageState) -> String? {
+        var outages = outages
+        outages.sightingWanted = sightingWanted
+        for case let link? in places {
+            let (number, isActive) = (link.pointee.number, link.pointee.isActive)
+            guard active.count(where: { $0 == number }) == (isActive ? 1 : 0) else {
+                return "link \(number) is listed wrongly among the active links"
+            }
+            if !isActive && !link.pointee.isIdle(outages) {
+                return "link \(number) has work, but is not active"
+            }
+        }
+        return nil
+    }
+
     // MARK: Members
 
     /// Adds links to the new members in `table`, and returns the links that are no longer needed.
     mutating func install(_ table: RoutingTable, effects: inout [RouterEffect]) -> [Int] {
-        let former = numbers
+        let (former, isLinked) = (numbers, table.linkedMembers)
         numbers = table.topology.members.enumerated().map { place, member in
-            guard place != table.ownIndex else { return -1 }
+            guard isLinked[place] else { return -1 }
             let known = former.first { number in
                 self[number]?.pointee.member.id == member.id
                     && self[number]?.pointee.member.peer == member.peer
@@ -62,10 +135,11 @@ public struct LinkTable: ~Copyable {
             effects.append(.connect(link: link))
             return link
         }
+        activateAll()
         return former.filter { $0 >= 0 && !numbers.contains($0) }
     }
 
-    /// Returns the link to the member with this index, or nil for this node.
+    /// Returns the link to the member with this index, or nil if it has no lasting link.
     public func number(at place: Int) -> Int? {
         numbers.indices.contains(place) && numbers[place] >= 0 ? numbers[place] : nil
     }
@@ -107,7 +181,10 @@ public struct LinkTable: ~Copyable {
     // MARK: Load
 
     /// Shrinks the empty buffers that a burst of requests has grown.
+    ///
+    /// It activates the links, so that the event loop releases their input buffers too.
     mutating func releaseIdleBuffers() {
+        activateAll()
         for case let link? in places {
             link.pointee.output.releaseIfIdle()
             link.pointee.state.open?.pointee.releaseIdleBuffers()

@@ -304,6 +304,12 @@ struct OpenLink: ~Copyable {
         if clockDistance.needsRefresh(at: now) { askForTime(at: now, epoch: epoch, &output) }
     }
 
+    /// The time at which the peer has to be asked for its clock again.
+    var refreshDue: Instant {
+        let last = max(clockDistance.comparedAt, timeAskedAt ?? clockDistance.comparedAt)
+        return Instant(nanoseconds: last.nanoseconds + ClockOffset.refreshIntervalNanoseconds)
+    }
+
     @inline(never)
     private mutating func askForTime(at now: Instant, epoch: UInt64, _ output: inout ByteWriter) {
         if let timeAskedAt {

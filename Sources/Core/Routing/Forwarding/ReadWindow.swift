@@ -95,8 +95,8 @@ struct ReadWindow: Sendable {
     /// Counts the reads in flight on the links that reply, and marks the links that lag.
     private mutating func count(_ links: borrowing LinkTable, at now: Instant) {
         awaited = 0
-        for case let link? in links.places {
-            guard let open = link.pointee.state.open else { continue }
+        for number in links.active {
+            guard let open = links[number]?.pointee.state.open else { continue }
             let reads = open.pointee.awaitedReads
             let silence = now.nanoseconds - open.pointee.progressAt.nanoseconds
             let isSilent = silence >= Self.silenceNanoseconds
@@ -159,8 +159,18 @@ struct ReadWindow: Sendable {
 
     // MARK: Event loop iterations
 
-    /// Resumes the clients that have waited longest, once half of the window is free.
+    /// Counts the reads in flight, and resumes waiting clients if there is room.
+    @inline(__always)
     mutating func beginTurn(
+        _ links: borrowing LinkTable, _ connections: borrowing ConnectionTable, at now: Instant,
+        effects: inout [RouterEffect]
+    ) {
+        if waiting.isEmpty && links.active.isEmpty { return awaited = 0 }
+        resumeWaiting(links, connections, at: now, effects: &effects)
+    }
+
+    /// Resumes the clients that have waited longest, once half of the window is free.
+    private mutating func resumeWaiting(
         _ links: borrowing LinkTable, _ connections: borrowing ConnectionTable, at now: Instant,
         effects: inout [RouterEffect]
     ) {

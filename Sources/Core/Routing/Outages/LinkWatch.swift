@@ -50,6 +50,11 @@ struct LinkWatch: Sendable {
         return true
     }
 
+    /// Returns true if no reply is awaited, and no probe has to be sent for a sighting.
+    func isIdle(_ sightingWanted: Instant) -> Bool {
+        !isDoubted && lastCheck == nil && lastProbe >= sightingWanted
+    }
+
     /// Records the reply to the probe, which carries the epoch of the peer's table.
     mutating func endProbe(epoch: UInt64) {
         if isProbing { sightings.note(epoch, at: lastProbe) }

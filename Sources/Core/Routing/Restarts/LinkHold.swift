@@ -19,6 +19,7 @@ extension Forwarder {
     /// Handles a signal that arrived on a link that this node has opened.
     mutating func receive(_ signal: RestartSignal, over number: Int) throws(PeerFrameError) {
         guard let link = links[number] else { return }
+        links.activate(link)
         switch signal {
         case .notice: RestartSignal.noticed.send(over: link)
         case .hold: link.pointee.hold = LinkHold(end: now.advanced(by: RestartStage.longestPause))

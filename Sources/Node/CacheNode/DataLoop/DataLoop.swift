@@ -196,7 +196,7 @@ struct DataLoop: ~Copyable {
     private mutating func finishRouting(_ connections: Int, isQuiet: Bool) {
         var pacing = pacing
         pacing.endTurn(
-            connections: connections, hasFrames: traffic.hasFrames,
+            connections: connections, hasFrames: traffic.hasFrames(router),
             mayHold: !isQuiet && !hasPendingWork && !clients.isStopping && !restart.isActive,
             at: now.instant)
         self.pacing = pacing

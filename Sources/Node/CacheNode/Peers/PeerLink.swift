@@ -10,7 +10,7 @@ final class PeerLink: PeerConnection {
     /// The time for which a link still counts as active after it last received data.
     ///
     /// This is shorter than the SWIM probe timeout. It is not a `Duration`, because converting one
-    /// takes over 500 instructions and every iteration checks every link.
+    /// takes over 500 instructions and every iteration checks every active link.
     private static let pauseNanoseconds: Int64 = 200_000_000
 
     let id: NodeID

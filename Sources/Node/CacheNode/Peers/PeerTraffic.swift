@@ -42,8 +42,13 @@ struct PeerTraffic: ~Copyable {
         caller = shared.cluster?.caller(clients.epoll, for: .data, clients.encryption.workspace)
     }
 
-    /// True if any open link has unsent frames.
-    var hasFrames: Bool { links.contains { $0?.state == .open && $0?.unsent != 0 } }
+    /// Returns true if any open link has unsent frames.
+    func hasFrames(_ router: borrowing ClusterRouter) -> Bool {
+        // A link that the router has just added may not be in `links` yet.
+        router.activeLinks.contains {
+            $0 < links.count && links[$0]?.state == .open && links[$0]?.unsent != 0
+        }
+    }
 
     // MARK: Iterations
 
@@ -63,18 +68,30 @@ struct PeerTraffic: ~Copyable {
     ) {
         router.finishTurn(hasRoom: !clients.memory.isOverUnreadLimit)
         carryOut(&clients, &router)
-        for case let link? in links {
+        if !router.activeLinks.isEmpty { visitLinks(holdsFrames: holdsFrames, &clients, &router) }
+        flushReplies(&clients, &router)
+        let (first, again) = router.takeSentCounts()
+        if first > 0 { clients.counters.add(.forwardedRequests, first) }
+        if again > 0 { clients.counters.add(.resentRequests, again) }
+    }
+
+    /// Checks the links that have work, and sends their frames.
+    @inline(never)
+    private mutating func visitLinks(
+        holdsFrames: Bool, _ clients: inout LoopClients, _ router: inout ClusterRouter
+    ) {
+        var position = 0
+        while position < router.activeLinks.count {
+            defer { position += 1 }
+            guard let link = links[router.activeLinks[position]] else { continue }
             expire(link, &clients, &router)
             if !holdsFrames && link.unsent > 0 && link.state == .open {
                 use(link, &clients, &router) { _, _, _ throws(PeerFailure) in try link.transmit() }
             }
             router.resumeBlocked(on: link.slot)
+            carryOut(&clients, &router)
         }
-        carryOut(&clients, &router)
-        flushReplies(&clients, &router)
-        let (first, again) = router.takeSentCounts()
-        if first > 0 { clients.counters.add(.forwardedRequests, first) }
-        if again > 0 { clients.counters.add(.resentRequests, again) }
+        router.deactivateIdleLinks()
     }
 
     /// Sends the replies that became ready in this iteration.

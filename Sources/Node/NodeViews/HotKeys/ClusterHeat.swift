@@ -123,7 +123,7 @@ package struct ClusterHeat: Sendable {
     ///   - loops: The same traffic by event loop, used for reads served from arc replicas.
     ///   - table: The routing table.
     ///   - own: This node's ID.
-    /// - Returns: One message per other node, or none if this node has stayed idle.
+    /// - Returns: One message per linked node, or none if this node has stayed idle.
     mutating func reports(
         of latest: HotKeyWindow.Summary, _ loops: [LoopReport], _ table: RoutingTable, own: NodeID
     ) -> [(receiver: NodeID, bytes: [UInt8])] {
@@ -142,10 +142,10 @@ package struct ClusterHeat: Sendable {
                     key: key.key, reads: key.rates.reads * seconds,
                     hits: key.rates.hits * seconds, bytes: key.rates.bytes * seconds))
         }
-        let arcs = ArcHeat.answered(loops, table)
+        let (arcs, isLinked) = (ArcHeat.answered(loops, table), table.linkedMembers)
         return table.topology.members.indices.compactMap { index in
             let member = table.topology.members[index]
-            guard member.id != own else { return nil }
+            guard isLinked[index] else { return nil }
             let heat = CoherenceMessage.Heat(
                 operations: latest.total.operations * seconds,
                 bytes: latest.total.bytes * seconds, keys: keys[index], arcs: arcs[index] ?? [],

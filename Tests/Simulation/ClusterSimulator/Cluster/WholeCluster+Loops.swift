@@ -157,12 +157,16 @@ extension WholeCluster {
 
     private mutating func finishTurn(_ loop: ClusterLoop) throws(Finding) {
         loop.isBusy = false
-        for link in loop.links {
-            loop.router.checkLink(link.number, isReceiving: false)
-            loop.router.resumeBlocked(on: link.number)
+        var position = 0
+        while position < loop.router.activeLinks.count {
+            let link = loop.router.activeLinks[position]
+            position += 1
+            loop.router.checkLink(link, isReceiving: false)
+            loop.router.resumeBlocked(on: link)
             if loop.router.hasEffects { try carryOut(loop) }
         }
         try sendFrames(of: loop)
+        loop.router.deactivateIdleLinks()
         if loop.router.flush() { try carryOut(loop) }
         world.coverage.add(.forwardsSentAgain, UInt64(loop.router.takeSentCounts().again))
         try checkIfDue(loop)
