@@ -133,6 +133,12 @@ public struct HotKeyDetector: ~Copyable, Sendable {
             nanoseconds: (now.nanoseconds / subWindowNanoseconds + 1) * subWindowNanoseconds)
     }
 
+    /// Leaves out the idle time before the sub-window that contains `now`, which would dilute the
+    /// rates of the next report.
+    public mutating func skip(toSubWindowAt now: Instant) {
+        start = max(start, Self.end(ofSubWindowAt: now).nanoseconds - Self.subWindowNanoseconds)
+    }
+
     /// Stops sampling.
     public mutating func switchOff() {
         untilSample = .max

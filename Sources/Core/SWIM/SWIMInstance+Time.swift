@@ -12,7 +12,9 @@ extension SWIMInstance {
         var next = min(probeAt, pushPullAt, housekeepingAt)
         if !gossipQueue.isEmpty, liveCount > 0 { next = min(next, gossipAt) }
         if isJoining { next = min(next, joinAt) }
-        next = min(next, reconnectAt, remindAt)
+        // Without dead or suspect members, these two can wait for the tick of the next probe.
+        if deadCount > 0 { next = min(next, reconnectAt) }
+        if suspectCount > 0 { next = min(next, remindAt) }
         for probe in probes { next = min(next, probe.nextDeadline) }
         for relay in relays { next = min(next, relay.nextDeadline) }
         if suspectCount > 0, !isFrozen, unheardProbes == 0, mayProbe {

@@ -255,16 +255,19 @@ public enum CacheNodeMain {
         let (shared, manager) = (restart.shared, restart.manager)
         var set = stopSignals()
         var hugePages = Array(repeating: 0, count: shared.shards.count)
-        var tenth = timespec(tv_sec: 0, tv_nsec: 100_000_000)
-        for turn in 1... {
+        var second = shared.uptimeSeconds(at: shared.clock.now)
+        while true {
             var origin = siginfo_t()
-            let number = sigtimedwait(&set, &origin, &tenth)
+            var pause = timespec(tv_sec: 0, tv_nsec: shared.reviewRest() * 1_000_000)
+            let number = sigtimedwait(&set, &origin, &pause)
             if number < 0 {
                 shared.restart.observers.answer({ shared.restartStatus }, at: shared.clock.now)
                 if let route = shared.restart.takeRequest() { restart.run(by: route) }
                 shared.shards.pool.prepareMemory(&preparedMemory)
                 shared.regions?.prepare(shared.inboxes)
-                guard turn % 10 == 0 else { continue }
+                let uptime = shared.uptimeSeconds(at: shared.clock.now)
+                guard uptime != second else { continue }
+                second = uptime
                 shared.shards.collapseIndexes(&hugePages)
                 process.release()
                 manager?.pingWatchdog(
@@ -272,6 +275,7 @@ public enum CacheNodeMain {
                     at: shared.clock.now.nanoseconds)
                 continue
             }
+            shared.noteWork()
             if number == SIGHUP {
                 manager?.notifyReloading()
                 Self.reload(shared, by: reload)

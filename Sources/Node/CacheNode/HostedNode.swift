@@ -125,7 +125,7 @@ public final class HostedNode: Sendable {
             if shared.isStopping.load(ordering: .relaxed) { return }
             shared.shards.pool.prepareMemory(&prepared)
             if turn % 10 == 0 { shared.shards.collapseIndexes(&hugePages) }
-            usleep(100_000)
+            usleep(UInt32(shared.reviewRest()) * 1_000)
         }
     }
 }

@@ -46,6 +46,9 @@ enum LoopMessage: Sendable {
     case resetMaxima
     /// Add the details of this node's items to the report and pass it to `then`.
     case describeItems(HotKeyReport, then: @Sendable (HotKeyReport) -> Void)
+
+    /// True for the messages to other nodes that even an idle node sends.
+    var isPeriodic: Bool { if case .broadcast = self { true } else { false } }
 }
 
 /// A loop's mailbox.

@@ -16,12 +16,17 @@ extension NodeShared: ControlledNode {
 
     var reservedDescriptors: Int { CacheNodeMain.reservedDescriptors(configuration) }
 
+    var oldestTurn: Instant? {
+        let turns = counters.lazy.map { Int64(bitPattern: $0[.lastTurn]) }.filter { $0 != 0 }
+        return turns.min().map { Instant(nanoseconds: $0) }
+    }
+
+    var isResting: Bool { rest.isResting }
+
     var upkeep: LoopUpkeep {
-        let turns = counters.map { Int64(bitPattern: $0[.lastTurn]) }.filter { $0 != 0 }
         // A loop that has not reported yet has empty shards, so it has no flushed items to remove.
         let swept = summaries.map(\.value.sweptFlush).min() ?? .max
         return LoopUpkeep(
-            oldestTurn: turns.min().map { Instant(nanoseconds: $0) },
             storedBytes: summaries.reduce(0) { $0 + $1.value.store.liveBytes },
             sweptFlush: swept < .max ? swept : nil)
     }

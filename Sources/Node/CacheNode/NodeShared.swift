@@ -24,9 +24,9 @@ final class NodeShared: Sendable {
     /// Each loop's summary of the shards that it maintains.
     let summaries: [PublishedSummary]
     let logger: Logger
-    let startedUnixSeconds: Int64
-    /// The node's start time on the monotonic clock.
-    private let started: Instant
+    /// The node's start time.
+    private let started: ClockReading
+    let rest: NodeRest
     let processIdentifier: Int32
     let clientCount: ClientCount
     let warnings: ClientWarnings
@@ -109,8 +109,8 @@ final class NodeShared: Sendable {
         inboxes = boxes
         counters = (0..<configuration.threads).map { _ in LoopCounters() }
         summaries = (0..<configuration.threads).map { _ in PublishedSummary() }
-        startedUnixSeconds = clock.reading.unixSeconds
-        started = clock.now
+        started = clock.reading
+        rest = NodeRest(at: clock.now)
         processIdentifier = getpid()
         self.verbosity = verbosity
         accounts = try configuration.authFile.map { (path) throws(NodeError) in
@@ -146,9 +146,11 @@ final class NodeShared: Sendable {
         }
     }
 
+    var startedUnixSeconds: Int64 { started.unixSeconds }
+
     /// Returns the node's uptime in seconds.
     func uptimeSeconds(at now: Instant) -> Int64 {
-        max(0, now.nanoseconds - started.nanoseconds) / 1_000_000_000
+        max(0, now.nanoseconds - started.instant.nanoseconds) / 1_000_000_000
     }
 
     /// The node's client address, which serves as its display name.
@@ -211,6 +213,7 @@ final class NodeShared: Sendable {
     /// Asks every loop to close its connections.
     func stop() {
         guard !isStopping.exchange(true, ordering: .relaxed) else { return }
+        noteWork()
         for box in inboxes { box.post(.stop) }
         authWorker.stop()
     }

@@ -24,7 +24,14 @@ package protocol ControlledNode: Sendable {
     var upkeep: LoopUpkeep { get }
     /// The event loops' counters of forwarded requests, for `stats cluster`.
     var clusterStatistics: [(String, String)] { get }
+    /// The time at which the slowest event loop last finished an iteration; nil until any has
+    /// finished one.
+    var oldestTurn: Instant? { get }
+    /// True if the node has had no work for a few seconds, so that its statistics do not change.
+    var isResting: Bool { get }
 
+    /// Ends the node's rest, because something has happened in the cluster.
+    func noteWork()
     /// Queues a command in an event loop's mailbox.
     func send(_ order: LoopOrder, loop: Int)
     /// Wakes an event loop so that it sends the replies to completed requests.
@@ -53,16 +60,12 @@ package struct LoopUpkeep {
     /// An event loop that finishes no iteration for this long is considered hung.
     package static let hangNanoseconds: Int64 = 1_000_000_000
 
-    /// The time at which the slowest event loop last finished an iteration; nil until any has
-    /// finished one.
-    package var oldestTurn: Instant?
     /// The total size of the stored items, in bytes.
     package var storedBytes: Int
     /// The latest flush whose items have all been removed; nil if not known yet.
     package var sweptFlush: UInt64?
 
-    package init(oldestTurn: Instant?, storedBytes: Int, sweptFlush: UInt64?) {
-        self.oldestTurn = oldestTurn
+    package init(storedBytes: Int, sweptFlush: UInt64?) {
         self.storedBytes = storedBytes
         self.sweptFlush = sweptFlush
     }

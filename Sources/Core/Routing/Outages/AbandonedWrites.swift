@@ -16,6 +16,8 @@ public import Primitives
 public struct StallWatch: Sendable {
     /// The shortest wait after which a hang-up counts as a timeout.
     public static let timeout = Duration.nanoseconds(Outage.waitNanoseconds)
+    /// The longest sleep of a thread that watches for other threads; half of ``timeout``.
+    public static let checkMilliseconds = Int(Outage.waitNanoseconds / 2_000_000)
 
     private var lastCheck: Instant
     private var lastStall = Instant(nanoseconds: .min / 2)
@@ -31,6 +33,13 @@ public struct StallWatch: Sendable {
         let hasStalled = now.nanoseconds &- lastCheck.nanoseconds >= Outage.waitNanoseconds
         if hasStalled { lastStall = now }
         return hasStalled
+    }
+
+    /// Excuses the time that the event loop has slept, unless the whole process has just stalled.
+    ///
+    /// `other` is the watch of a thread that has kept checking in the meantime.
+    public mutating func endSleep(watchedBy other: StallWatch, at now: Instant) {
+        if !other.isRecent(at: now) { lastCheck = max(lastCheck, other.lastCheck) }
     }
 
     /// Returns true if the last stall is so recent that a client's hang-up may still be arriving.

@@ -567,6 +567,12 @@ extension ConnectionState {
         return second &- lastActiveSecond >= idleSeconds ? .idle : nil
     }
 
+    /// Returns true if the connection can time out without any further input.
+    func hasTimeout(idleSeconds: UInt32) -> Bool {
+        idleSeconds > 0 && !isPeer || admissionSecond != 0 || output != nil || upload != nil
+            || partial.startSecond != 0
+    }
+
     /// Returns true if the connection may be closed to make room for others, because it was opened
     /// before the current second and has not completed TLS or login.
     mutating func isDispensable(at second: UInt32, isHandshaking: Bool) -> Bool {

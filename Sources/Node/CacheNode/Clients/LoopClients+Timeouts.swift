@@ -13,8 +13,9 @@ extension LoopClients {
     mutating func closeIdle(_ router: inout ClusterRouter) {
         let second = now.second
         let limit = UInt32(shared.live.idleTimeoutSeconds.load(ordering: .relaxed))
-        guard second != lastIdleCheckSecond else { return }
-        lastIdleCheckSecond = second
+        guard second != lastReview.second else { return }
+        // `stats security` lists the clients without a protection by the time of this check.
+        lastReview = (second, shared.transition.hasEntries(since: lastReview.second))
         noteReaders(second)
         closeClientsOverBufferLimit(&router)
         closeClientsPinningMemory(&router)
@@ -35,7 +36,8 @@ extension LoopClients {
             case .idle:
                 counters.add(.idleKicks, 1)
                 close(connection, reason: .idleTimeout, &router)
-            case nil: break
+            case nil:
+                if connection.state.hasTimeout(idleSeconds: limit) { lastReview.hasTimeouts = true }
             }
         }
     }

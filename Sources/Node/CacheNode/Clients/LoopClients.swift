@@ -45,7 +45,8 @@ struct LoopClients: ~Copyable {
     var encryption: LoopEncryption
     /// The events collected for `watch` clients in this event loop iteration.
     var tap: WatchTap
-    var lastIdleCheckSecond: UInt32 = 0
+    /// The second in which timeouts were last checked, and whether a connection had one running.
+    var lastReview: (second: UInt32, hasTimeouts: Bool) = (0, false)
     /// True once the loop is stopping and rejects new connections.
     var isStopping = false
 
@@ -113,7 +114,7 @@ struct LoopClients: ~Copyable {
             reply = ReplyBuffer(capacity: Self.replyBytes)
         }
         counters.set(.bufferBytes, to: UInt64(max(0, memory.bufferBytes)))
-        if now.second != lastIdleCheckSecond { releaseIdleBuffers(&router) }
+        if now.second != lastReview.second { releaseIdleBuffers(&router) }
     }
 
     /// Returns the empty buffers that a burst has grown to the system; this runs once per second.

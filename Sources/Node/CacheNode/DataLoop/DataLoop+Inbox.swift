@@ -14,6 +14,7 @@ extension DataLoop {
         // Another thread may have woken this loop because a streamed reply has new output.
         if !clients.streams.isEmpty { clients.hasRunnableStream = true }
         for message in shared.inboxes[number].takeAll() {
+            if !message.isPeriodic { ticks.hasWorked = true }
             switch message {
             case .adopt(let descriptor, let listener, let peer, let since):
                 let isLate = since.duration(to: shared.clock.now) >= StallWatch.timeout

@@ -41,10 +41,13 @@ extension DataLoop {
                 serveMessage(frame, window, at: start + PeerFrame.headerBytes)
                 windows[window].parsed = start + total
                 counters.add(.peerMessages, 1)
+                ticks.discount(bytes: total)
                 continue
             }
             if mustWaitForTable(frame, connection) { return }
             counters.add(.peerMessages, 1)
+            // An empty request only asks for the time.
+            if frame.payloadCount == 0 { ticks.discount(bytes: total) }
             windows[window].parsed = start + PeerFrame.headerBytes + frame.noteCount
             windows[window].count = start + total
             serve(frame, window)

@@ -27,8 +27,6 @@ struct DataLoop: ~Copyable {
     private static let largestArenaBytes = 1 << 20
     /// A connection's buffered replies are sent once they exceed this size, even in mid-batch.
     static let deliverBytes = 256 << 10
-    /// Milliseconds between two rounds of housekeeping.
-    private static let tickMilliseconds: Int64 = 100
 
     /// A stage in the loop's lifecycle.
     private enum Stage {
@@ -73,7 +71,7 @@ struct DataLoop: ~Copyable {
     var oneHop = OneHopMeter()
     var stalls: StallWatch
     private var pacing = CrowdPacing()
-    private var nextTick = Instant(nanoseconds: 0)
+    var ticks = TickSchedule()
     private var hasMaintenance = false
     private var stage = Stage.serving
     /// True if the node is configured for a cluster, even if it has not joined yet.
@@ -161,8 +159,14 @@ struct DataLoop: ~Copyable {
         // finds more connections ready and forms a larger batch. The call is cheap if no thread is
         // waiting.
         if shared.configuration.threads > 1 { sched_yield() }
-        let wait = !maySleep || hasPendingWork || pacing.isHolding ? 0 : waitMilliseconds
-        let ready = epoll_wait(clients.epoll, events, Int32(Self.eventLimit), wait)
+        let ready =
+            if !maySleep || hasPendingWork || pacing.isHolding {
+                epoll_wait(clients.epoll, events, Int32(Self.eventLimit), 0)
+            } else if ticks.isResting {
+                waitAtRest(events)
+            } else {
+                epoll_wait(clients.epoll, events, Int32(Self.eventLimit), waitMilliseconds)
+            }
         let isQuiet = ready <= 0 && clients.yielded.isEmpty
         clients.now.instant = shared.clock.now
         checkForStall(at: now.instant)
@@ -179,7 +183,7 @@ struct DataLoop: ~Copyable {
         if !clients.yielded.isEmpty { continueYielded() }
         let connections = windowCount
         processWindows()
-        if now.instant >= nextTick || hasMaintenance { tick() }
+        if now.instant >= ticks.next || hasMaintenance { tick() }
         if now.instant >= sampling.subWindowEnd || sampling.detector.isFull {
             sampling.endSubWindow(at: now.instant)
         }
@@ -212,10 +216,26 @@ struct DataLoop: ~Copyable {
     /// Milliseconds until the loop's next timer is due.
     private var waitMilliseconds: Int32 {
         let left = (sampling.subWindowEnd.nanoseconds &- now.instant.nanoseconds) / 1_000_000 &+ 1
-        let wait = min(restart.isActive ? 1 : Self.tickMilliseconds, max(0, left))
+        let wait = min(restart.isActive ? 1 : TickSchedule.tickMilliseconds, max(0, left))
         return Int32(
             truncatingIfNeeded: router.isActive
                 ? router.waitMilliseconds(longest: wait) : wait)
+    }
+
+    /// Waits for events while the node rests, and returns their number.
+    @inline(never)
+    private mutating func waitAtRest(_ events: UnsafeMutablePointer<epoll_event>) -> Int32 {
+        var wait = max(0, ticks.restEnd.nanoseconds - now.instant.nanoseconds) / 1_000_000 + 1
+        if !router.activeLinks.isEmpty { wait = min(wait, TickSchedule.tickMilliseconds) }
+        if router.isActive { wait = router.waitMilliseconds(longest: wait) }
+        // The loop is not hung until it has overslept.
+        counters.set(
+            .lastTurn, to: UInt64(bitPattern: now.instant.nanoseconds + wait * 1_000_000))
+        let ready = epoll_wait(clients.epoll, events, Int32(Self.eventLimit), Int32(wait))
+        let (watch, time) = (shared.rest.stalls, shared.clock.now)
+        stalls.endSleep(watchedBy: watch, at: time)
+        counters.set(.lastTurn, to: UInt64(bitPattern: time.nanoseconds))
+        return ready
     }
 
     /// Refreshes the clock and the serve lease in the middle of an iteration.
@@ -243,6 +263,7 @@ struct DataLoop: ~Copyable {
         }
         guard data != 0 else { return readInbox() }
         checkForStall(at: shared.clock.now)
+        ticks.hasWorked = true
         acceptor.accept(Int(data) - 1, for: &clients)
     }
 
@@ -262,8 +283,13 @@ struct DataLoop: ~Copyable {
 
     private mutating func tick() {
         let time = now
-        if time.instant >= nextTick {
-            nextTick = time.instant.advanced(by: .milliseconds(Self.tickMilliseconds))
+        let isDue = time.instant >= ticks.next
+        if isDue {
+            guard
+                ticks.isDue(
+                    at: time.instant, bytesRead: counters[.bytesRead],
+                    isNodeResting: { [shared] in shared.rest.isResting })
+            else { return }
             clients.maintainBuffers(&router)
             acceptor.resume()
             acceptor.admitAdministrators(for: &clients)
@@ -288,6 +314,24 @@ struct DataLoop: ~Copyable {
             if !shard.watching.isEmpty { clients.tap.takeEvictions(&shard, at: time) }
         }
         if needsEpoch { traffic.askForEpoch(at: time.instant) }
+        if isDue { scheduleTick(at: time.instant) }
+    }
+
+    /// Tells the node if the loop has had work, and begins or ends the loop's rest with the node's.
+    private mutating func scheduleTick(at time: Instant) {
+        let hasWork =
+            ticks.takeWork(bytesRead: counters[.bytesRead]) || hasMaintenance
+            || !clients.streams.isEmpty || clients.isStopping || restart.isActive
+        if hasWork { shared.noteWork() }
+        if !hasWork && shared.rest.isResting {
+            sampling.rest()
+            ticks.rest(
+                at: time, loops: shared.configuration.threads,
+                hasTimeouts: clients.lastReview.hasTimeouts)
+        } else {
+            if ticks.isResting { sampling.resume(at: time) }
+            ticks.stayAwake(at: time)
+        }
     }
 
     // MARK: Stopping

@@ -36,6 +36,9 @@ final class LocalFlushes: Sendable {
         }
     }
 
+    /// True while a delayed flush waits for its time.
+    var isScheduled: Bool { deadline.load(ordering: .relaxed) != 0 }
+
     /// Cancels a scheduled flush.
     func cancel() {
         deadline.store(0, ordering: .relaxed)

@@ -19,8 +19,10 @@ struct HotKeyAnswering {
     }
 
     /// Answers hot-key queries until it is time to merge the event loops' next reports.
-    mutating func run(until due: Int64) {
-        while case let now = shared.clock.now, case let left = due - now.nanoseconds, left > 0 {
+    ///
+    /// `due` is evaluated again after every wakeup.
+    mutating func run(until due: @autoclosure () -> Int64) {
+        while case let now = shared.clock.now, case let left = due() - now.nanoseconds, left > 0 {
             for (node, account) in shared.hotKeys.takeAccounts() {
                 gatherings.recordReply(account, of: node)
             }

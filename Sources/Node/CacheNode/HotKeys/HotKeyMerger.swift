@@ -27,26 +27,42 @@ enum HotKeyMerger {
     private static func run(_ shared: NodeShared) {
         var answering = HotKeyAnswering(shared)
         while !shared.isStopping.load(ordering: .relaxed) {
-            let end = HotKeyDetector.end(ofSubWindowAt: shared.clock.now).nanoseconds
-            answering.run(until: end + delayNanoseconds)
-            let table = shared.cluster?.table.withLock { $0?.gate.table }
-            let now = shared.clock.now
-            shared.sampleNearCounters(at: now)
-            let banned =
-                shared.coherence?.sessions.withLock { sessions -> [NodeID] in
-                    sessions.observe(now)
-                    return sessions.banned(at: now)
-                } ?? []
-            let outcome = shared.hotKeys.merge(
-                at: now, table, loops: shared.inboxes.count, pins: pins(shared), banned: banned)
-            let reported = outcome.decisions + outcome.shortages
-            log(reported, shared)
-            guard let cluster = shared.cluster else { continue }
-            let isActedOn = shared.hotKeys.mode == .on
-            if !outcome.reports.isEmpty { shared.inboxes[0].post(.send(outcome.reports)) }
-            if isActedOn { act(outcome, shared) }
-            publish(reported, isActedOn: isActedOn, cluster, shared)
+            let due =
+                HotKeyDetector.end(ofSubWindowAt: shared.clock.now).nanoseconds + delayNanoseconds
+            guard shared.rest.isResting else {
+                answering.run(until: due)
+                merge(shared, at: shared.clock.now)
+                continue
+            }
+            // A resting node merges a whole window's empty intervals in one wakeup.
+            let length = HotKeyDetector.subWindowNanoseconds
+            let last = due + Int64(HotKeyWindow.subWindows - 1) * length
+            answering.run(until: shared.rest.isResting ? last : due)
+            let end = min(last, shared.clock.now.nanoseconds)
+            for time in stride(from: due, through: end, by: Int(length)) {
+                merge(shared, at: Instant(nanoseconds: time))
+            }
         }
+    }
+
+    /// Merges the reports of the sampling interval that has ended, and acts on the result.
+    private static func merge(_ shared: NodeShared, at now: Instant) {
+        let table = shared.cluster?.table.withLock { $0?.gate.table }
+        shared.sampleNearCounters(at: now)
+        let banned =
+            shared.coherence?.sessions.withLock { sessions -> [NodeID] in
+                sessions.observe(now)
+                return sessions.banned(at: now)
+            } ?? []
+        let outcome = shared.hotKeys.merge(
+            at: now, table, loops: shared.inboxes.count, pins: pins(shared), banned: banned)
+        let reported = outcome.decisions + outcome.shortages
+        log(reported, shared)
+        guard let cluster = shared.cluster else { return }
+        let isActedOn = shared.hotKeys.mode == .on
+        if !outcome.reports.isEmpty { shared.inboxes[0].post(.send(outcome.reports)) }
+        if isActedOn { act(outcome, shared) }
+        publish(reported, isActedOn: isActedOn, cluster, shared)
     }
 
     private static func pins(_ shared: NodeShared) -> [PromotionPolicy.Pin] {

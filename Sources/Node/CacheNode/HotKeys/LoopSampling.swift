@@ -62,6 +62,17 @@ struct LoopSampling: ~Copyable {
         endRegionSubWindow(at: now)
     }
 
+    /// Ends no sampling interval until ``resume(at:)``, because the node is resting.
+    mutating func rest() { subWindowEnd = Instant(nanoseconds: .max) }
+
+    /// Continues with the sampling interval that contains `now`.
+    mutating func resume(at now: Instant) {
+        guard shared.hotKeys.isOn else { return }
+        detector.skip(toSubWindowAt: now)
+        subWindowEnd = HotKeyDetector.end(ofSubWindowAt: now)
+        subWindowStartTime = shared.clock.threadNanoseconds
+    }
+
     // MARK: Estimates by prefix
 
     /// Publishes the sampled hits and misses for the per-prefix usage estimates.
@@ -84,7 +95,7 @@ struct LoopSampling: ~Copyable {
             let look = ShardScan(at: instance.store, from: bucket, now: now)
             return (look, instance.store.evictedKeys.take())
         }
-        shared.usage.add(look, of: shard, at: now)
+        shared.usage.add(look, of: shard, at: usage.advanceScanTime())
         shared.usage.record(.eviction, evicted, at: now)
     }
 

@@ -14,6 +14,8 @@ public final class NodeHistory: Sendable {
 
     private struct State {
         var former: Moment?
+        /// The number of consecutive calls that have found the node resting.
+        var restingCalls = 0
         /// Each second's end time, in Unix milliseconds, and its metrics.
         var seconds: [(end: Int64, line: JSONLine)] = []
     }
@@ -28,8 +30,16 @@ public final class NodeHistory: Sendable {
 
     /// Records the activity since the previous call; call it once per second.
     public func note() {
-        let moment = Moment(shared)
+        let isResting = shared.rest.isResting
         state.withLock { state in
+            state.restingCalls = isResting ? state.restingCalls + 1 : 0
+            // No counter changes during a rest, so its first full second stands for the later ones.
+            if state.restingCalls > 2, let line = state.seconds.last?.line {
+                state.former?.readClocks(shared)
+                if state.seconds.count >= Self.limit { state.seconds.removeFirst() }
+                return state.seconds.append((shared.clock.wallMicroseconds / 1000, line))
+            }
+            let moment = Moment(shared)
             if let former = state.former, moment.milliseconds > former.milliseconds {
                 if state.seconds.count >= Self.limit { state.seconds.removeFirst() }
                 state.seconds.append((moment.milliseconds, moment.line(since: former)))
@@ -41,7 +51,11 @@ public final class NodeHistory: Sendable {
     /// Returns the per-second samples newer than `after` (Unix milliseconds) as JSON, oldest first.
     public func json(after: Int64) -> String {
         let lines = state.withLock { state in
-            state.seconds.filter { $0.end > after }.map(\.line)
+            state.seconds.filter { $0.end > after }
+        }.map { end, line in
+            var line = line
+            line.add("time_unix_ms", Int(end))
+            return line
         }
         var json = JSONLine()
         json.add("schema_version", JSONLine.schemaVersion)
@@ -53,8 +67,8 @@ public final class NodeHistory: Sendable {
 /// A snapshot of a node's counters.
 private struct Moment {
     /// The wall-clock time, which may jump, and the monotonic time used for rates.
-    let milliseconds: Int64
-    private let instant: Instant
+    private(set) var milliseconds: Int64 = 0
+    private var instant = Instant(nanoseconds: 0)
     private let totals: NodeTotals
     /// The latency histograms for local execution and for forwarded requests.
     private let near: [UInt64]
@@ -65,15 +79,18 @@ private struct Moment {
     private var clusterOperations: Double?
 
     init(_ shared: NodeShared) {
-        milliseconds = shared.clock.wallMicroseconds / 1000
-        instant = shared.clock.now
         totals = NodeTotals(publishedBy: shared)
         near = Self.latencies([.here], shared)
         far = Self.latencies([.owner, .holder], shared)
+        readClocks(shared)
         guard shared.hotKeys.isOn else { return }
         let sampled = shared.hotKeys.current
         operations = sampled.latest.total.operations
         clusterOperations = sampled.clusterOperations
+    }
+
+    mutating func readClocks(_ shared: NodeShared) {
+        (milliseconds, instant) = (shared.clock.wallMicroseconds / 1000, shared.clock.now)
     }
 
     private static func latencies(_ paths: [CommandPath], _ shared: NodeShared) -> [UInt64] {
@@ -93,7 +110,6 @@ private struct Moment {
         }
         let (hits, misses) = (rate(\.shards.getHits), rate(\.shards.getMisses))
         var json = JSONLine()
-        json.add("time_unix_ms", Int(milliseconds))
         json.add("keys_per_s", rate { $0[.keys] })
         json.add("ops_per_s", optional: operations)
         json.add("cluster_ops_per_s", optional: clusterOperations)

@@ -88,7 +88,9 @@ final class LoopHost: RouterHost {
             clustered.copies.learn(keys, of: message.sender) { all in
                 for box in shared.inboxes { box.post(.hotKeys(all)) }
             }
-        case .heat(let heat): shared.hotKeys.put(heat, of: message.sender)
+        case .heat(let heat):
+            shared.noteWork()
+            shared.hotKeys.put(heat, of: message.sender)
         case .inquiry(let inquiry):
             guard shared.hotKeys.isOn else { return .account(.init(number: inquiry.number)) }
             shared.hotKeys.ask(inquiry, of: message.sender)

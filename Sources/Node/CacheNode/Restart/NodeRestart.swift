@@ -28,6 +28,7 @@ struct NodeRestart {
 
     /// Restarts the node, and returns only if that was given up and this process keeps serving.
     mutating func run(by route: RestartState.Route) {
+        shared.noteWork()
         if route == .store { manager?.extendTimeout(seconds: Self.longestSeconds) }
         shared.logger.notice("restarting in place: checking \(program.path) and the settings")
         // Loops wait for this thread, and the heir's threads inherit its time slice.

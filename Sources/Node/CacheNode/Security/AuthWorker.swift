@@ -207,8 +207,10 @@ extension NodeShared {
     ///
     /// - Returns: A description of the failures, or nil if there were none.
     func reloadSecrets(_ configuration: NodeConfiguration? = nil) -> String? {
+        // The event loops apply new accounts in their next tick.
+        defer { noteWork() }
         // Serialize reloads, or an earlier one with stale settings could finish last.
-        reloading.withLock { _ in reload(configuration) }
+        return reloading.withLock { _ in reload(configuration) }
     }
 
     private func reload(_ configuration: NodeConfiguration?) -> String? {

@@ -109,6 +109,11 @@ final class SecurityTransition: Sendable {
         }
     }
 
+    /// Returns true if anything has been recorded in or after this second.
+    func hasEntries(since second: UInt32) -> Bool {
+        entries.withLock { $0.values.contains { $0 >= second } }
+    }
+
     /// Empties the list.
     func reset() { entries.withLock { $0 = [:] } }
 

@@ -1,5 +1,6 @@
 // The samples that a loop collects for per-prefix usage estimates.
 internal import NodeViews
+internal import Primitives
 internal import Storage
 
 /// One loop's state for per-prefix usage estimates.
@@ -8,6 +9,15 @@ struct LoopUsage {
     private(set) var (hits, misses) = (SampledKeys(limit: 64), SampledKeys(limit: 64))
     /// The index of the loop's next shard to sample.
     var turn = 0
+    private var scanTime = Instant(nanoseconds: 0)
+
+    /// Returns the time of a new scan, on a clock that counts ticks.
+    ///
+    /// Scans age by this clock, so that a resting node's rare ticks keep a sample of full size.
+    mutating func advanceScanTime() -> Instant {
+        scanTime = scanTime.advanced(by: .milliseconds(TickSchedule.tickMilliseconds))
+        return scanTime
+    }
 
     mutating func record(_ key: UnsafeRawBufferPointer, wasFound: Bool) {
         if wasFound { hits.offer(key) } else { misses.offer(key) }

@@ -41,7 +41,7 @@ final class ClientFollowing {
     /// The ticket of the proposal in flight.
     private var ticket: UInt64?
 
-    /// Does whatever is due; called ten times a second.
+    /// Does whatever is due; called ten times a second, or once while the node rests.
     func tend(_ control: ControlThread) {
         if isLearning, let outcome = learner?.takeOutcome() { carryOut(outcome, control) }
         guard control.now >= nextSample else { return }

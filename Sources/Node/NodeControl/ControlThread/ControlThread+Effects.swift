@@ -30,9 +30,13 @@ extension ControlThread {
             cluster.setLease(lease)
         case .suspicionChanged(let id, let isSuspect):
             for loop in 0..<node.loopCount { node.send(.suspect(id, isSuspect), loop: loop) }
-        case .pinsChanged(let pins): cluster.pins.withLock { $0 = pins }
+        case .pinsChanged(let pins):
+            cluster.pins.withLock { $0 = pins }
+            node.noteWork()
         case .answered(let ticket, let answer): complete(ticket, answer)
-        case .happened(let event, let time): note(event, time)
+        case .happened(let event, let time):
+            note(event, time)
+            node.noteWork()
         case .restart(let step): if cluster.restart.carryOut(step, on: node) { isEnding = true }
         case .left: isEnding = true
         case .stop(let reason): stop(reason)

@@ -16,16 +16,15 @@ internal import TLS
 final class ControlThread {
     /// The tick interval while work is in flight; a deadline may cause an earlier tick.
     static let tickNanoseconds: Int64 = 20_000_000
-    /// The tick interval while idle.
+    /// The interval of periodic maintenance, which includes a tick.
     ///
-    /// At 10 ms, an idle node used more than 1 % of a core, mostly for wakeups.
-    private static let idleTickNanoseconds: Int64 = 100_000_000
-    /// If the thread is awake anyway, it runs a tick that is due within this time.
-    private static let earlyNanoseconds: Int64 = 10_000_000
+    /// Maintenance runs within this range if the thread is awake anyway. Raft's heartbeats arrive
+    /// every 100 ms, so it rarely needs a wakeup of its own.
+    private static let careNanoseconds: ClosedRange<Int64> = 80_000_000...120_000_000
+    /// The interval at which a resting node updates its metrics and reports.
+    private static let restNanoseconds: Int64 = 1_000_000_000
     /// The minimum interval between ticks.
     private static let shortestTickNanoseconds: Int64 = 5_000_000
-    /// The interval of periodic maintenance for event loops and links.
-    private static let maintenanceNanoseconds: Int64 = 100_000_000
     private static let eventLimit = 64
 
     let node: any ControlledNode
@@ -77,7 +76,10 @@ final class ControlThread {
 
     var now: Instant
     var nextTick: Instant
-    private var nextCare: Instant
+    /// The times of the last maintenance, and of the last one that included the reports.
+    private var last = (
+        care: Instant(nanoseconds: .min / 2), reports: Instant(nanoseconds: .min / 2)
+    )
     private var ownAddress: OwnAddress?
     var isServing = true
     var isEnding = false
@@ -96,7 +98,6 @@ final class ControlThread {
         listeners = sockets.listeners
         now = node.clock.now
         nextTick = now
-        nextCare = now
         start = StartReport(at: now)
         ownAddress = node.listeners.first.map { OwnAddress(cluster.member.client, $0) }
         epoll = epoll_create1(Int32(EPOLL_CLOEXEC))
@@ -140,23 +141,30 @@ final class ControlThread {
                 kiln_epoll_events(events + position))
         }
         answerVerb()
-        // Tick only after handling the input that arrived while the thread was not running. A tick
-        // that is almost due runs now, which is cheaper than another wakeup.
-        let early = ready > 0 ? Self.earlyNanoseconds : 0
-        guard now.nanoseconds >= nextTick.nanoseconds - early else {
+        // Tick only after handling the input that arrived while the thread was not running.
+        let isCareDue = now.nanoseconds - last.care.nanoseconds >= Self.careNanoseconds.lowerBound
+        guard isCareDue || now >= nextTick else {
             // The input may have brought the deadline forward.
             nextTick = min(nextTick, deadline)
             return
         }
         step(.tick)
         endRecall()
+        if isCareDue { care() }
         nextTick = deadline
-        guard now >= nextCare else { return }
-        nextCare = now.advanced(by: .nanoseconds(Self.maintenanceNanoseconds))
-        let upkeep = node.upkeep
-        watchLoops(upkeep)
-        step(.dated(unixMilliseconds: node.clock.wallMicroseconds / 1_000))
+    }
+
+    /// Watches the event loops and links, and exchanges reports with the rest of the node.
+    private func care() {
+        last.care = now
+        watchLoops()
         expireLinks()
+        if node.isResting, now.nanoseconds - last.reports.nanoseconds < Self.restNanoseconds {
+            return
+        }
+        last.reports = now
+        let upkeep = node.upkeep
+        step(.dated(unixMilliseconds: node.clock.wallMicroseconds / 1_000))
         logRepetitions()
         collectRanges()
         if let address = ownAddress?.change(cluster.resolver, at: now) {
@@ -175,9 +183,9 @@ final class ControlThread {
         let (next, probe) = Self.deadlines(&instance)
         let isIdle = next > now && !tables.isBusy
         let soonest = now.advanced(by: .nanoseconds(Self.shortestTickNanoseconds))
-        let latest = now.advanced(
-            by: .nanoseconds(isIdle ? Self.idleTickNanoseconds : Self.tickNanoseconds))
-        return max(soonest, min(latest, isIdle ? next : latest, probe))
+        let care = Instant(nanoseconds: last.care.nanoseconds + Self.careNanoseconds.upperBound)
+        let work = isIdle ? next : now.advanced(by: .nanoseconds(Self.tickNanoseconds))
+        return max(soonest, min(care, work, probe))
     }
 
     /// Returns the next deadlines of the control plane and of its SWIM instance.
@@ -246,8 +254,8 @@ final class ControlThread {
     }
 
     /// Stops answering pings while an event loop hangs, so that peers stop sending requests.
-    private func watchLoops(_ upkeep: LoopUpkeep) {
-        let silence = now.nanoseconds - (upkeep.oldestTurn ?? now).nanoseconds
+    private func watchLoops() {
+        let silence = now.nanoseconds - (node.oldestTurn ?? now).nanoseconds
         let isAlive = silence < LoopUpkeep.hangNanoseconds
         guard isAlive != isServing else { return }
         isServing = isAlive

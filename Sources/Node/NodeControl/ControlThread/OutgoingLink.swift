@@ -129,7 +129,7 @@ extension ControlThread {
     /// Closes links whose greeting has timed out, and removes idle ones.
     func expireLinks() {
         expireIncoming()
-        for link in Array(outgoing.values) {
+        for link in outgoing.values.filter({ $0.state != .open }) {
             switch link.state {
             case .down:
                 let end = link.lastUsed.advanced(by: Self.idleTime)

@@ -53,14 +53,14 @@ package struct SocketAddress: Sendable {
     /// The maximum number of addresses used for one name.
     private static let addressLimit = 16
 
-    package func withPointer<R>(_ body: (UnsafePointer<sockaddr>, socklen_t) -> R) -> R {
+    package func withPointer<R>(_ body: (UnsafePointer<sockaddr>, UInt32) -> R) -> R {
         withUnsafePointer(to: storage) { pointer in
             pointer.withMemoryRebound(to: sockaddr.self, capacity: 1) { body($0, length) }
         }
     }
 
     package mutating func withMutablePointer<R>(
-        _ body: (UnsafeMutablePointer<sockaddr>, UnsafeMutablePointer<socklen_t>) -> R
+        _ body: (UnsafeMutablePointer<sockaddr>, UnsafeMutablePointer<UInt32>) -> R
     ) -> R {
         withUnsafeMutablePointer(to: &storage) { pointer in
             pointer.withMemoryRebound(to: sockaddr.self, capacity: 1) { body($0, &length) }
@@ -74,6 +74,14 @@ package struct SocketAddress: Sendable {
     package var host: String { parts.host }
 
     private var parts: NodeAddress {
+        // Every datagram needs this, and `getnameinfo` takes longer than receiving one.
+        if family == AF_INET {
+            return withUnsafeBytes(of: storage) { bytes in
+                NodeAddress(
+                    host: "\(bytes[4]).\(bytes[5]).\(bytes[6]).\(bytes[7])",
+                    port: Int(bytes[2]) << 8 | Int(bytes[3]))
+            }
+        }
         var host = [CChar](repeating: 0, count: Int(NI_MAXHOST))
         var port = [CChar](repeating: 0, count: 32)
         let failure = withPointer {
