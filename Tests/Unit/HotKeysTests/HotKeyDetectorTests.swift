@@ -39,6 +39,15 @@ struct DetectorHarness: ~Copyable {
 }
 
 struct HotKeyDetectorTests {
+    @Test func aLongIdleTimeDoesNotDiluteTheNextRates() {
+        var harness = DetectorHarness(seed: 1)
+        harness.now = Instant(nanoseconds: 10_000_000_000)
+        harness.detector.skip(toSubWindowAt: harness.now.advanced(by: .milliseconds(100)))
+        for _ in 0..<100 { harness.request(1) }
+        let rate = harness.endSubWindow().latest.total.operations
+        #expect(rate == 400)
+    }
+
     @Test("64 KiB of sketch, and a list of 512 keys of 250 bytes")
     func takesBoundedMemory() {
         let detector = HotKeyDetector(secret: 1, seed: 1, at: Instant(nanoseconds: 0))

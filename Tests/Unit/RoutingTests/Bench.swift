@@ -112,6 +112,15 @@ final class Bench {
         settle()
     }
 
+    /// Empties the links' buffers as an event loop does, and ends the turn.
+    func sendOutput() {
+        for link in outputs.indices {
+            outputs[link].buffer.bytes.removeAll()
+            outputs[link].read = 0
+        }
+        turn()
+    }
+
     func open(_ member: Int) {
         open(link: link(member))
     }
@@ -122,7 +131,7 @@ final class Bench {
         hungUp = []
     }
 
-    private func open(link: Int) {
+    func open(link: Int) {
         router.forwarder.opened(link, clock: now, heardAt: now)
         settle()
     }

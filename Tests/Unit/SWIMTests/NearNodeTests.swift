@@ -32,6 +32,14 @@ import Testing
         #expect(!cluster.nodes[0].events.contains { $0.effect == .removalsFrozen(true) })
     }
 
+    @Test func nearNodesExchangeTheirListsOnlyWithRegularMembers() throws {
+        var cluster = try TestCluster(1, seed: 1, near: 6)
+        cluster.streams = []
+        cluster.run(milliseconds: 31_000)
+        let receivers = cluster.streams.filter { $0.from > 0 }.map(\.to)
+        #expect(receivers.count >= 6 && receivers.allSatisfy { $0 == TestCluster.address(0) })
+    }
+
     @Test func aSingleRegularMemberDeclaresItsNearNodesDead() throws {
         var cluster = try TestCluster(1, seed: 1, near: 4)
         for index in 1...4 { cluster.crash(index) }

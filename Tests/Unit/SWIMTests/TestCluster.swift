@@ -36,6 +36,8 @@ struct TestCluster {
     var cuts: [(from: Int, to: Int)] = []
     var sentMessages = 0
     var sentBytes = 0
+    /// The sender and the receiver of each message over a stream.
+    var streams: [(from: Int, to: Address)] = []
 
     /// The index from which members that start are near nodes.
     var firstNear: Int
@@ -172,6 +174,7 @@ struct TestCluster {
             #expect(bytes.count <= settings.datagramLimitBytes - settings.envelopeBytes)
             transmit(bytes, from: index, to: address, isStream: false)
         case .sendStream(let message, let address):
+            streams.append((index, address))
             transmit(message.protobuf, from: index, to: address, isStream: true)
         default: nodes[index].events.append((now, effect))
         }

@@ -67,6 +67,8 @@ final class TestLoop {
     /// True once a stopping loop would leave its thread.
     var isFinished: Bool { loop.pointee.isFinished }
 
+    var ticks: TickSchedule { loop.pointee.ticks }
+
     /// Connects a client, as the acceptor would.
     func connect() throws -> TestClient {
         var ends: [Int32] = [0, 0]
