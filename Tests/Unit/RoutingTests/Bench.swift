@@ -104,11 +104,21 @@ final class Bench {
         router.beginTurn(at: clocks)
         router.finishTurn()
         carryOut()
-        for link in outputs.indices {
+        for link in router.activeLinks {
             router.forwarder.tick(link, isReceiving: isReceiving)
             router.forwarder.resumeBlocked(on: link)
         }
+        router.deactivateIdleLinks()
         settle()
+    }
+
+    /// Empties the links' buffers as an event loop does, and ends the turn.
+    func sendOutput() {
+        for link in outputs.indices {
+            outputs[link].buffer.bytes.removeAll()
+            outputs[link].read = 0
+        }
+        turn()
     }
 
     func open(_ member: Int) {
@@ -121,7 +131,7 @@ final class Bench {
         hungUp = []
     }
 
-    private func open(link: Int) {
+    func open(link: Int) {
         router.forwarder.opened(link, clock: now, heardAt: now)
         settle()
     }
