@@ -41,7 +41,7 @@ bench-peers:  ## measure Kiln, memcached and Redis side by side; writes Benchmar
 clients:  ## run client libraries' test suites against memcached and a cluster, and compare; ARGS=limits runs one
 	scripts/client-suites $(ARGS)
 
-apps:  ## run MediaWiki, Django and PHP on Kiln and on memcached while servers fail; ARGS="--plays kill --rounds 20"
+apps:  ## run MediaWiki, Django, PHP and Ruby on Kiln and on memcached while servers fail; ARGS="--plays kill --rounds 20"
 	scripts/apps $(ARGS)
 
 one-hop:  ## check that clusters learn how seven real clients hash, and follow them; ARGS="--plays readme --clients django"

@@ -1,6 +1,7 @@
 """Runs real applications on three Kiln nodes and on three memcached while servers restart and fail."""
 
 import argparse
+import math
 import multiprocessing
 import shlex
 import signal
@@ -12,14 +13,17 @@ from pathlib import Path
 from blackbox.network import reason_to_skip
 from common.report import cluster_arguments, finish
 
-from .comparisons import compare
 from .plays import APPLICATIONS, PLAYS, SERVERS, Job, run
 from .records import Round
-from .tables import comparison_table, loss_table, result_page, rule_table, summarise, table
-from .verdicts import RULES
+from .reports import report_on
+from .tables import result_page
+from .targets import REPEATED_PAUSES
+from .ways import WAYS, Near, Way
 
 #: More rounds than this are split between sets of servers, which can run side by side.
-#: In four rounds a node dies at most three times. A fourth death would put it on probation for 80 seconds.
+#: In four rounds a node is lost at most three times. A node that clients list is kept out of the ring only if it is
+#: lost again within 10 s of each of two returns, which takes shorter rounds than the default. Any other node is kept
+#: out from its third loss in ten minutes, for 10 s and doubling, and the next round would have to wait for it.
 ROUNDS_PER_JOB = 4
 #: The most violations of one rule that are printed. The JSON has all of them.
 SHOWN_VIOLATIONS = 10
@@ -59,6 +63,14 @@ def parse_options() -> argparse.Namespace:
     add = parser.add_argument
     add("--plays", type=plays, default=",".join(PLAYS), help="the plays; kill:20 sets the rounds of one")
     add("--rounds", type=count, default=2, help="rounds of each play")
+    add("--ways", type=some_of(WAYS), default=",".join(WAYS), help="the ways to connect; memcached has only the list")
+    add("--names", type=count, default=1, help="names under which clients list HAProxy or the near node")
+    add(
+        "--near-socket",
+        choices=["held", "own"],
+        default="held",
+        help="held: as by kiln-near.socket, with a restart at once; own: the node opens it, and restarts after 1 s",
+    )
     add("--apps", type=some_of(APPLICATIONS), default=",".join(APPLICATIONS), help="the applications")
     add("--servers", type=some_of(SERVERS), default=",".join(SERVERS), help="the kinds of server")
     add("--outage", type=positive, default=5.0, help="seconds for which a server is dead, paused or cut off")
@@ -89,58 +101,75 @@ def stop_on_first_signal() -> None:
         signal.signal(number, stop)
 
 
-def play_all(options: argparse.Namespace) -> list[Round]:
-    jobs = []
-    for play, own_rounds in options.plays.items():
-        rounds = range(own_rounds or options.rounds)
-        jobs += [
-            Job(
-                servers=servers,
-                play=play,
-                rounds=rounds[first : first + ROUNDS_PER_JOB],
-                applications=options.apps,
-                load=options.load,
-                outage_seconds=options.outage,
-                recovery_seconds=options.recovery,
-                kiln_flags=options.kiln_options,
-                logs=options.logs,
-            )
-            for first in rounds[::ROUNDS_PER_JOB]
-            for servers in options.servers
-        ]
+def split(play: str, rounds: int) -> list[range]:
+    """Divides the rounds of a play between as few sets of servers as possible."""
+    if play == "pause-again":
+        size = REPEATED_PAUSES
+        rounds = size * math.ceil(rounds / size)
+    else:
+        size = math.ceil(rounds / math.ceil(rounds / ROUNDS_PER_JOB))
+    return [range(first, min(first + size, rounds)) for first in range(0, rounds, size)]
+
+
+def plan(options: argparse.Namespace) -> list[Job]:
+    return [
+        Job(
+            servers=servers,
+            way=way,
+            play=play,
+            rounds=rounds,
+            applications=options.apps,
+            load=options.load,
+            outage_seconds=options.outage,
+            recovery_seconds=options.recovery,
+            kiln_flags=options.kiln_options,
+            names=options.names,
+            holds_near_socket=options.near_socket == "held",
+            logs=options.logs,
+        )
+        for play, own_rounds in options.plays.items()
+        for rounds in split(play, own_rounds or options.rounds)
+        for way in options.ways
+        for servers in options.servers
+        if (servers == "kiln" or way == Way.name) and (play != "near-kill" or way == Near.name)
+    ]
+
+
+def play_all(jobs: list[Job], processes: int) -> list[Round]:
     # Each job needs a process to itself, because network namespaces are named after the process.
-    with multiprocessing.get_context("fork").Pool(min(options.jobs, len(jobs)), stop_on_first_signal) as pool:
+    with multiprocessing.get_context("fork").Pool(min(processes, len(jobs)), stop_on_first_signal) as pool:
         longest_first = sorted(jobs, key=lambda job: -len(job.rounds))
         played = [one for rounds in pool.imap_unordered(run, longest_first) for one in rounds]
-    return sorted(played, key=lambda one: (list(PLAYS).index(one.play), one.number))
+    return sorted(played, key=lambda one: (list(PLAYS).index(one.play), one.servers, one.number))
 
 
 def main() -> None:
     options = parse_options()
     if reason := reason_to_skip():
         sys.exit(f"scripts/apps cannot run here: {reason}")
+    if not (jobs := plan(options)):
+        sys.exit("scripts/apps has nothing to run: memcached needs --ways list, and near-kill needs --ways near")
     if options.logs:
         options.logs.mkdir(parents=True, exist_ok=True)
-    rounds = play_all(options)
-    rows = summarise(rounds, options.apps)
-    violations = {
-        rule.title: {servers: rule.violations(rounds, servers, options.ignore_timeouts) for servers in options.servers}
-        for rule in RULES
-        if rule.application in (None, *options.apps) and options.plays.keys() & rule.plays
-    }
-    tables = f"{table(rows)}\n\n{rule_table(violations)}" if violations else table(rows)
-    if "django" in options.apps:
-        tables += f"\n\n{loss_table(rounds)}"
-    comparisons = compare(rounds, options.apps, options.load)
-    tables += f"\n\n{comparison_table(comparisons)}"
+    rounds = play_all(jobs, options.jobs)
+    reports = [
+        report_on(chosen, options.apps, options.load, options.ignore_timeouts)
+        for way in options.ways
+        if (chosen := [played for played in rounds if played.way == way])
+    ]
+    tables = "\n\n".join(report.tables for report in reports)
     print(tables)
-    missed = {title: found["kiln"] for title, found in violations.items() if found.get("kiln")}
-    missed |= {one.title: [one.figures] for one in comparisons if one.is_missed}
+    missed = {title: found for report in reports for title, found in report.missed.items()}
     for title, found in missed.items():
         print(f"\nMISSED: {title}", *found[:SHOWN_VIOLATIONS], sep="\n  ")
     if options.markdown:
         options.markdown.write_text(result_page(tables, options.outage, options.recovery))
-    results = {"rows": list(map(asdict, rows)), "violations": violations, "comparisons": list(map(asdict, comparisons))}
+    results = {
+        "rows": [asdict(row) for report in reports for row in report.rows],
+        "violations": {report.named(title): found for report in reports for title, found in report.violations.items()},
+        "comparisons": [asdict(one) for report in reports for one in report.comparisons],
+        "targets": [asdict(one) for report in reports for one in report.targets],
+    }
     finish("apps", options, results, not missed)
 
 

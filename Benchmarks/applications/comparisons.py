@@ -50,6 +50,11 @@ def lost_items(kiln: list[Round], memcached: list[Round]) -> Comparison:
     return Comparison("kill: Django's articles lost", ours, theirs, int(theirs * LOSS_FACTOR))
 
 
+def stall_logouts(kiln: list[Round], memcached: list[Round]) -> Comparison:
+    ours, theirs = (sum(page.is_logout for played in rounds for page in played.pages) for rounds in (kiln, memcached))
+    return Comparison("stall: logouts", ours, theirs, theirs)
+
+
 def compare(rounds: list[Round], applications: list[str], load: float) -> list[Comparison]:
     """Compares the plays that have had enough rounds on both kinds of server."""
     comparisons = []
@@ -63,4 +68,6 @@ def compare(rounds: list[Round], applications: list[str], load: float) -> list[C
         comparisons += [stale_values(kiln, memcached, application, load) for application in applications]
         if play == "kill" and "django" in applications:
             comparisons.append(lost_items(kiln, memcached))
+        if play == "stall":
+            comparisons.append(stall_logouts(kiln, memcached))
     return comparisons

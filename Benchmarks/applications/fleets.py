@@ -79,6 +79,15 @@ class Fleet(ABC):
         return counts["requests"], counts["forwarded"]
 
 
+class ClusterWithNearNodes(NetworkCluster):
+    """A cluster whose ring also has near nodes, which others start."""
+
+    near_nodes = 0
+
+    def await_ring(self, count: int) -> float:
+        return super().await_ring(count + self.near_nodes)
+
+
 class KilnFleet(Fleet):
     """A cluster with data directories, and with default settings unless `flags` changes them."""
 
@@ -87,7 +96,7 @@ class KilnFleet(Fleet):
         key = directory / "cluster.key"
         key.touch(0o600)
         key.write_text(os.urandom(32).hex())
-        self._cluster = NetworkCluster(SIZE, key, *LOOPBACK, *flags)
+        self._cluster = ClusterWithNearNodes(SIZE, key, *LOOPBACK, *flags)
         self.network = self._cluster.network
 
     @property
@@ -105,11 +114,20 @@ class KilnFleet(Fleet):
         # The counters start from 0, so the requests since `save_counts` are missing from the totals.
         self._last_seen.clear()
 
+    def expect_near_node(self) -> None:
+        """Makes `await_health` wait for one more member."""
+        self._cluster.near_nodes += 1
+
     def await_health(self) -> None:
         await_balance(self._cluster)
 
     def leader(self) -> int:
         return self._cluster.leader()
+
+    def owners(self, keys: list[str]) -> list[int]:
+        """Returns the number of the node that owns each key."""
+        found = self._cluster.owners(keys)
+        return [found[key] for key in keys]
 
     def clients(self) -> dict[str, Any]:
         """Returns the report of `kiln clients`."""

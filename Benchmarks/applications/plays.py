@@ -2,9 +2,10 @@
 
 import tempfile
 import time
+from collections import Counter
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack, closing, contextmanager
-from dataclasses import dataclass
+from contextlib import AbstractContextManager, ExitStack, closing, contextmanager
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 from blackbox.pausing import pause, resume
@@ -14,12 +15,14 @@ from common.report import progress
 from .fleets import SIZE, Fleet, KilnFleet, MemcachedFleet
 from .lessons import teach
 from .records import Outage, Page, Round
-from .sites import Django, PhpSessions, WordPressCache
+from .sites import Django, OsloCache, PhpSessions, RateLimiter, RubySessions, WordPressCache
 from .traffic import Application, PageFailed, visiting
+from .ways import WAYS, Near, Way
 from .wiki import MediaWiki
 
 APPLICATIONS: dict[str, type[Application]] = {
-    application.name: application for application in (MediaWiki, Django, WordPressCache, PhpSessions)
+    application.name: application
+    for application in (MediaWiki, Django, WordPressCache, PhpSessions, RubySessions, OsloCache, RateLimiter)
 }
 SERVERS = {"kiln": "Kiln", "memcached": "memcached"}
 #: Seconds of traffic before the fault, and between two servers of a rolling restart.
@@ -28,6 +31,8 @@ LEAD_SECONDS = 2.0
 FINAL_SECONDS = 4.0
 #: On a busy machine a client can time out while it warms the cache.
 WARMING_ATTEMPTS = 3
+#: Longer than a node waits for an owner before it answers without it (0.4 s), and shorter than most clients' timeouts.
+STALL_SECONDS = 0.7
 
 
 @dataclass(frozen=True)
@@ -35,6 +40,7 @@ class Job:
     """Consecutive rounds of one play on one set of servers."""
 
     servers: str
+    way: str
     play: str
     rounds: range
     applications: list[str]
@@ -42,7 +48,25 @@ class Job:
     outage_seconds: float
     recovery_seconds: float
     kiln_flags: list[str]
+    #: The number of names under which clients list a single address.
+    names: int
+    holds_near_socket: bool
     logs: Path | None
+
+
+@dataclass
+class Stage:
+    """What the rounds of a job run on."""
+
+    job: Job
+    fleet: Fleet
+    way: Way
+    #: The number of outages that each server has had.
+    outage_counts: Counter[int | None]
+
+
+Fault = Callable[[Fleet, int], AbstractContextManager[None]]
+Play = Callable[[Stage, int], list[Outage]]
 
 
 @contextmanager
@@ -72,18 +96,44 @@ def cut_off(fleet: Fleet, victim: int) -> Iterator[None]:
         fleet.network.heal()
 
 
-def fail_one(fleet: Fleet, job: Job, number: int) -> list[Outage]:
-    """Takes one server out for a while. In a cluster, every second victim is the leader."""
-    leader = fleet.leader()
-    victim = number % SIZE if leader is None else (leader + (0, 1, 0, 2)[number % 4]) % SIZE
-    with {"kill": killed, "pause": paused, "cut": cut_off}[job.play](fleet, victim):
+def take_out(stage: Stage, victim: int, fault: Fault, seconds: float) -> list[Outage]:
+    was_leader = stage.fleet.leader() == victim
+    with fault(stage.fleet, victim):
         began = time.monotonic()
-        time.sleep(job.outage_seconds)
-    return [Outage(victim, victim == leader, began, time.monotonic())]
+        time.sleep(seconds)
+    return [Outage(victim, was_leader, began, time.monotonic())]
 
 
-def restart_all(fleet: Fleet, job: Job, number: int) -> list[Outage]:
-    outages = []
+def fail_one(fault: Fault, seconds: float | None = None) -> Play:
+    """Returns a play that takes one server out for a while. In a cluster, every second victim is the leader."""
+
+    def play(stage: Stage, number: int) -> list[Outage]:
+        leader = stage.fleet.leader()
+        victim = number % SIZE if leader is None else (leader + (0, 1, 0, 2)[number % 4]) % SIZE
+        return take_out(stage, victim, fault, seconds or stage.job.outage_seconds)
+
+    return play
+
+
+def pause_again(stage: Stage, number: int) -> list[Outage]:
+    """Pauses the same server in every round of a job. It is not the leader, so that the rounds are comparable."""
+    victim = next(iter(stage.outage_counts), None)
+    if victim is None:
+        victim = ((stage.fleet.leader() or 0) + 1) % SIZE
+    return take_out(stage, victim, paused, stage.job.outage_seconds)
+
+
+def kill_near_node(stage: Stage, number: int) -> list[Outage]:
+    assert isinstance(stage.way, Near)
+    stage.way.kill()
+    began = time.monotonic()
+    stage.way.start_again()
+    stage.way.await_serving()
+    return [Outage(None, False, began, time.monotonic())]
+
+
+def restart_all(stage: Stage, number: int) -> list[Outage]:
+    fleet, outages = stage.fleet, []
     for victim in range(SIZE):
         was_leader = fleet.leader() == victim
         fleet.save_counts(victim)
@@ -95,26 +145,29 @@ def restart_all(fleet: Fleet, job: Job, number: int) -> list[Outage]:
     return outages
 
 
-def restart_in_place(fleet: Fleet, job: Job, number: int) -> list[Outage]:
+def restart_in_place(stage: Stage, number: int) -> list[Outage]:
     """Restarts all servers as gently as they allow; memcached has only its ordinary restart."""
-    if not isinstance(fleet, KilnFleet):
-        return restart_all(fleet, job, number)
-    fleet.restart_in_place()
+    if not isinstance(stage.fleet, KilnFleet):
+        return restart_all(stage, number)
+    stage.fleet.restart_in_place()
     return []
 
 
-def do_nothing(fleet: Fleet, job: Job, number: int) -> list[Outage]:
-    time.sleep(job.outage_seconds)
+def do_nothing(stage: Stage, number: int) -> list[Outage]:
+    time.sleep(stage.job.outage_seconds)
     return []
 
 
-PLAYS: dict[str, Callable[[Fleet, Job, int], list[Outage]]] = {
+PLAYS: dict[str, Play] = {
     "steady": do_nothing,
     "restart": restart_all,
     "in-place": restart_in_place,
-    "kill": fail_one,
-    "pause": fail_one,
-    "cut": fail_one,
+    "kill": fail_one(killed),
+    "pause": fail_one(paused),
+    "pause-again": pause_again,
+    "stall": fail_one(paused, STALL_SECONDS),
+    "cut": fail_one(cut_off),
+    "near-kill": kill_near_node,
 }
 
 
@@ -131,41 +184,72 @@ def prepare(fleet: Fleet, applications: list[Application], number: int) -> None:
             if attempt == WARMING_ATTEMPTS:
                 raise
             progress(f"warming the cache again, because a page failed: {failure}")
+            for application in applications:
+                application.reset_clients()
 
 
-def play_round(fleet: Fleet, applications: list[Application], job: Job, number: int) -> Round:
+def article_owners(fleet: Fleet, applications: list[Application]) -> list[int]:
+    """Returns the Kiln node that owns each of Django's articles."""
+    if not isinstance(fleet, KilnFleet) or not any(isinstance(one, Django) for one in applications):
+        return []
+    return fleet.owners([Django.key(number) for number in range(Django.objects)])
+
+
+def with_censuses(played: Round, applications: list[Application], owners: list[int]) -> Round:
+    """Adds to a round what it has left in the cache."""
+    censuses = {one.name: census for one in applications if (census := one.take_census())}
+    played = replace(played, stale_objects={name: len(census.stale) for name, census in censuses.items()})
+    if (articles := censuses.get(Django.name)) is None:
+        return played
+    victims = {outage.victim for outage in played.outages}
+    return replace(
+        played,
+        lost_items=len(articles.missing),
+        unchanged_items=sum(owner in victims and number in articles.untouched for number, owner in enumerate(owners)),
+        unchanged_items_lost=len(articles.missing & articles.untouched),
+    )
+
+
+def play_round(stage: Stage, applications: list[Application], number: int) -> Round:
+    fleet, job = stage.fleet, stage.job
     prepare(fleet, applications, number)
+    owners = article_owners(fleet, applications)
     fleet.take_counts()
     pages: list[Page] = []
     with visiting(applications, job.load, f"{job.play} {number}", pages):
         time.sleep(LEAD_SECONDS)
-        outages = PLAYS[job.play](fleet, job, number)
+        outages = PLAYS[job.play](stage, number)
         time.sleep(job.recovery_seconds)
     for application in applications:
         application.reset_clients()
     recovered = time.monotonic()
     with visiting(applications, job.load, f"after {job.play} {number}", pages):
         time.sleep(FINAL_SECONDS)
-    counts = fleet.take_counts()
-    lost = sum(application.count_lost_items() for application in applications)
-    return Round(job.servers, job.play, number, outages, recovered, pages, *counts, lost)
+    stage.outage_counts.update(outage.victim for outage in outages)
+    count = max((stage.outage_counts[outage.victim] for outage in outages), default=0)
+    played = Round(job.servers, job.play, number, outages, recovered, pages, *fleet.take_counts())
+    return with_censuses(replace(played, way=job.way, outage_count=count), applications, owners)
 
 
-def write_log(folder: Path, fleet: Fleet, played: Round) -> None:
+def write_log(folder: Path, stage: Stage, played: Round) -> None:
     """Writes the pages that were slow or went wrong, timed from the first fault, and the servers' logs."""
     zero = played.outages[0].began if played.outages else played.recovered
     lines = [f"the fault began at {time.strftime('%X', time.localtime(time.time() - time.monotonic() + zero))}"]
     for outage in played.outages:
-        role = " (leader)" * outage.was_leader
-        lines.append(f"{outage.began - zero:+7.2f} server {outage.victim}{role} out until {outage.ended - zero:+.2f}")
+        lines.append(f"{outage.began - zero:+7.2f} {outage.victim_name} out until {outage.ended - zero:+.2f}")
     for page in sorted(played.pages, key=lambda page: page.began):
         events = [page.failure, f"{page.stale_values} stale" * bool(page.stale_values), "logout" * page.is_logout]
-        events += [f"[{e.began - zero:+.2f} {e.command} on server {e.server}: {e.reason}]" for e in page.errors]
+        events.append("counter reset" * page.is_counter_reset)
+        for error in page.errors:
+            server = "the address" if error.server is None else f"server {error.server}"
+            events.append(f"[{error.began - zero:+.2f} {error.command} on {server}: {error.reason}]")
         if any(events) or page.is_slow:
             text = " ".join(filter(None, events))
             lines.append(f"{page.began - zero:+7.2f} {page.application} {page.seconds:.2f} s {text}")
-    lines += [f"\nserver {number}:\n{server.log()[-20_000:]}" for number, server in enumerate(fleet.servers)]
-    (folder / f"{played.servers}-{played.play}-{played.number}.txt").write_text("\n".join(lines))
+    lines += [f"\nserver {number}:\n{server.log()[-20_000:]}" for number, server in enumerate(stage.fleet.servers)]
+    if log := stage.way.log():
+        lines.append(f"\n{stage.way.title}:\n{log[-20_000:]}")
+    (folder / f"{played.servers}-{played.way}-{played.play}-{played.number}.txt").write_text("\n".join(lines))
 
 
 def run(job: Job) -> list[Round]:
@@ -173,21 +257,27 @@ def run(job: Job) -> list[Round]:
     rounds = []
     with ExitStack() as stack:
         directory = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="kiln-apps-")))
-        flags = [flag.replace("{directory}", str(directory)) for flag in job.kiln_flags]
+        way = Near(job.holds_near_socket) if job.way == Near.name else WAYS[job.way]()
+        flags = [*way.kiln_flags, *(flag.replace("{directory}", str(directory)) for flag in job.kiln_flags)]
         fleet = stack.enter_context(closing(KilnFleet(directory, flags) if job.servers == "kiln" else MemcachedFleet()))
         stack.enter_context(fleet.network.inside())
-        applications = [APPLICATIONS[name](directory / name) for name in job.applications]
+        way.start(directory, stack)
+        if isinstance(fleet, KilnFleet) and isinstance(way, Near):
+            fleet.expect_near_node()
+        applications = [APPLICATIONS[name](directory / name, way.addresses(job.names)) for name in job.applications]
         for application in applications:
             stack.callback(application.stop)
             application.start()
-        if isinstance(fleet, KilnFleet):
+        if isinstance(fleet, KilnFleet) and job.way == Way.name:
             teach(fleet, applications)
+        stage = Stage(job, fleet, way, Counter())
         for number in job.rounds:
-            rounds.append(play_round(fleet, applications, job, number))
+            rounds.append(play_round(stage, applications, number))
             failed = sum(bool(page.failure) for page in rounds[-1].pages)
-            progress(f"{SERVERS[job.servers]}, {job.play} {number}: {failed} of {len(rounds[-1].pages)} pages failed")
+            name = f"{SERVERS[job.servers]}, {way.title}, {job.play} {number}"
+            progress(f"{name}: {failed} of {len(rounds[-1].pages)} pages failed")
             if job.logs:
-                write_log(job.logs, fleet, rounds[-1])
+                write_log(job.logs, stage, rounds[-1])
     if failed_assertions:
         raise RuntimeError(f"a node crashed: {failed_assertions}")
     return rounds

@@ -1,18 +1,28 @@
 """The result of a run, as figures and as Markdown."""
 
+from collections import Counter
 from dataclasses import dataclass
 
-from .comparisons import LEAST_ROUNDS, Comparison
-from .plays import APPLICATIONS, SERVERS
-from .records import SLOW_SECONDS, Round
+from common.report import verdict
 
-COLUMNS = ("pages", "failed pages", "slow pages", "stale values", "logouts", "origin reads")
+from .comparisons import LEAST_ROUNDS, Comparison
+from .plays import APPLICATIONS, SERVERS, STALL_SECONDS
+from .records import SLOW_SECONDS, Round
+from .targets import Target
+
+COLUMNS = (
+    *("pages", "failed pages", "slow pages", "stale values", "stale objects"),
+    *("logouts", "counter resets", "origin reads"),
+)
+#: The commands over which a client gives up a server, as the tables group them.
+CAUSES = ("set", "delete", "other")
 
 
 @dataclass(frozen=True)
 class Row:
     """The totals of one application in one play on one kind of server."""
 
+    way: str
     play: str
     application: str
     servers: str
@@ -20,6 +30,8 @@ class Row:
     counts: dict[str, int]
     #: The share of the requests of all applications together.
     forwarded: float
+    #: The number of times that the client gave up a server, by `CAUSES`.
+    given_up: dict[str, int]
 
 
 def summarise(rounds: list[Round], applications: list[str]) -> list[Row]:
@@ -39,26 +51,77 @@ def row_of(rounds: list[Round], application: str) -> Row:
         sum(bool(page.failure) for page in pages),
         sum(page.is_slow for page in pages),
         sum(page.stale_values for page in pages),
+        sum(played.stale_objects.get(application, 0) for played in rounds),
         sum(page.is_logout for page in pages),
+        sum(page.is_counter_reset for page in pages),
         sum(page.origin_reads for page in pages),
     )
     forwarded = sum(played.forwarded for played in rounds) / max(1, sum(played.requests for played in rounds))
     by_column = dict(zip(COLUMNS, counts, strict=True))
-    return Row(rounds[0].play, application, rounds[0].servers, len(rounds), by_column, forwarded)
+    commands = [error.command for page in pages for error in page.errors if error.gave_up]
+    causes = Counter(command if command in CAUSES else "other" for command in commands)
+    first, given_up = rounds[0], {cause: causes[cause] for cause in CAUSES}
+    return Row(first.way, first.play, application, first.servers, len(rounds), by_column, forwarded, given_up)
+
+
+def side_by_side(rows: list[Row]) -> dict[tuple[str, str], list[Row]]:
+    """Groups the rows of all kinds of server by play and application."""
+    groups: dict[tuple[str, str], list[Row]] = {}
+    for row in rows:
+        groups.setdefault((row.play, row.application), []).append(row)
+    return groups
 
 
 def table(rows: list[Row]) -> str:
     """Formats one line for each play and application, with the servers' figures next to each other."""
-    groups: dict[tuple[str, str], list[Row]] = {}
-    for row in rows:
-        groups.setdefault((row.play, row.application), []).append(row)
     lines = [["play", "application", *COLUMNS, "forwarded"]]
-    for (play, application), group in groups.items():
+    for (play, application), group in side_by_side(rows).items():
         figures = [" / ".join(f"{row.counts[column]:,}" for row in group) for column in COLUMNS]
         forwarded = " / ".join(f"{row.forwarded * 100:.0f} %" for row in group)
         lines.append([f"{play} ({group[0].rounds})", APPLICATIONS[application].title, *figures, forwarded])
     order = " / ".join(dict.fromkeys(SERVERS[row.servers] for row in rows))
     return f"Each cell is {order}, summed over the rounds in parentheses.\n\n{aligned(lines, 2)}"
+
+
+def given_up_table(rows: list[Row]) -> str:
+    """Formats how often each client gave up a server, except for the clients that never did."""
+    lines = [["play", "client that gave up an address", *(f"over {cause}" for cause in CAUSES)]]
+    for (play, application), group in side_by_side(rows).items():
+        if any(any(row.given_up.values()) for row in group):
+            figures = [" / ".join(str(row.given_up[cause]) for row in group) for cause in CAUSES]
+            lines.append([f"{play} ({group[0].rounds})", APPLICATIONS[application].title, *figures])
+    return aligned(lines, 2) if lines[1:] else "No client gave up an address."
+
+
+def round_table(rounds: list[Round]) -> str:
+    """Formats one line for each round with a single victim, with the totals of all applications."""
+    lines = [["round", "servers", "victim", "its outage", "seconds", "logouts", "Dalli's users logged out"]]
+    lines[0] += ["counter resets", "addresses given up", "stale objects", "origin reads"]
+    for played in rounds:
+        if len(played.outages) != 1:
+            continue
+        outage, pages = played.outages[0], played.pages
+        figures = (
+            played.outage_count,
+            f"{outage.ended - outage.began:.2f}",
+            sum(page.is_logout for page in pages),
+            "{} of {}".format(*played.users_of("ruby")),
+            sum(page.is_counter_reset for page in pages),
+            sum(error.gave_up for page in pages for error in page.errors),
+            sum(played.stale_objects.values()),
+            sum(page.origin_reads for page in pages),
+        )
+        lines.append([f"{played.play} {played.number}", SERVERS[played.servers], outage.victim_name])
+        lines[-1] += map(str, figures)
+    return aligned(lines, 3) if lines[1:] else ""
+
+
+def target_table(targets: list[Target]) -> str:
+    lines = [["target for Kiln", "measured", "limit", ""]]
+    for target in targets:
+        result = f"needs {target.least_rounds} rounds" if target.is_met is None else verdict(target.is_met)
+        lines.append([target.title, target.measured, target.limit, result])
+    return aligned(lines, 4)
 
 
 def rule_table(violations: dict[str, dict[str, list[str]]]) -> str:
@@ -111,7 +174,7 @@ def result_page(tables: str, outage_seconds: float, recovery_seconds: float) -> 
 {tables}
 
 A killed, paused or cut-off server is out for {outage_seconds:g} s, and clients then have {recovery_seconds:g} s to \
-recover. A slow page takes more than {SLOW_SECONDS:g} s.
+recover. A stall lasts {STALL_SECONDS:g} s. A slow page takes more than {SLOW_SECONDS:g} s.
 The applications share the servers, so the forwarded share is that of all their requests.
 [The method](../README.md#applications) describes the applications, the plays and the columns.
 """

@@ -1,13 +1,11 @@
 """Web servers, browsers, and the visitors that request pages."""
 
-import ctypes
 import http.client
 import json
-import os
 import random
 import signal
-import socket
 import subprocess
+import sys
 import threading
 import time
 from abc import ABC, abstractmethod
@@ -18,16 +16,15 @@ from pathlib import Path
 from typing import Any, ClassVar
 from urllib.parse import urlencode
 
-from blackbox.servers import PR_SET_PDEATHSIG
 from blackbox.waiting import wait_until
 
 from .fleets import ADDRESSES
-from .records import ClientError, Page
+from .processes import accepts, start_process
+from .records import Census, ClientError, Page
 
 WEB = Path(__file__).with_name("web")
 #: A page fails after this time. It is longer than gunicorn's limit of 30 s for a request.
 PAGE_TIMEOUT_SECONDS = 40.0
-_LIBC = ctypes.CDLL(None)
 
 
 class PageFailed(Exception):
@@ -41,36 +38,41 @@ class WebServer:
         self.port = port
         self._command = command
         self._log = directory / f"web-{port}.log"
-        self._environment = {
-            **os.environ,
-            "CACHE_SERVERS": ",".join(ADDRESSES),
-            "SITE_DIRECTORY": str(directory),
-            **variables,
-        }
+        self._variables = {"SITE_DIRECTORY": str(directory), **variables}
 
-    def start(self) -> None:
-        with self._log.open("ab") as log:
-            self.process = subprocess.Popen(
-                self._command,
-                cwd=self._log.parent,
-                env=self._environment,
-                stdin=subprocess.DEVNULL,
-                stdout=log,
-                stderr=log,
-                preexec_fn=lambda: _LIBC.prctl(PR_SET_PDEATHSIG, signal.SIGKILL),
-            )
-        wait_until(self._accepts, f"{self._command[0]} accepts connections", 60)
+    def start(self, addresses: Sequence[str]) -> None:
+        self.process = start_process(self._command, self._log, CACHE_SERVERS=",".join(addresses), **self._variables)
+        wait_until(lambda: accepts(self.process, self.port, self._log), f"{self._command[0]} accepts connections", 60)
 
     def stop(self) -> None:
         if hasattr(self, "process"):
             self.process.terminate()
             self.process.wait()
 
-    def _accepts(self) -> bool:
-        if self.process.poll() is not None:
-            raise RuntimeError(f"{self._command} has exited:\n{self._log.read_text()[-2000:]}")
-        with socket.socket() as probe:
-            return probe.connect_ex(("127.0.0.1", self.port)) == 0
+    def replace_workers(self, addresses: Sequence[str]) -> None:
+        """Replaces the processes that serve pages, and with them their cache clients."""
+        self.stop()
+        self.start(addresses)
+
+
+class Gunicorn(WebServer):
+    """Serves the `application` of a module in web/."""
+
+    def __init__(self, module: str, workers: int, port: int, directory: Path) -> None:
+        command = [sys.executable, "-m", "gunicorn", "--bind", f"127.0.0.1:{port}", "--workers", str(workers)]
+        command += ["--preload", "--no-control-socket", "--pythonpath", str(WEB), f"{module}:application"]
+        super().__init__(command, port, directory)
+        self._worker_count = workers
+
+    def replace_workers(self, addresses: Sequence[str]) -> None:
+        wait_until(lambda: len(self._workers()) == self._worker_count, "gunicorn has all its workers")
+        previous = self._workers()
+        self.process.send_signal(signal.SIGHUP)
+        wait_until(lambda: not self._workers() & previous, "gunicorn's previous workers have exited", 60)
+
+    def _workers(self) -> set[bytes]:
+        command = ["pgrep", "--parent", str(self.process.pid)]
+        return set(subprocess.run(command, stdout=subprocess.PIPE, check=False).stdout.split())
 
 
 def php_worker(port: int, directory: Path, *arguments: str, **variables: str) -> WebServer:
@@ -84,7 +86,7 @@ class Browser:
     def __init__(self, name: str, port: int, round_number: int) -> None:
         self.name = name
         self.is_logged_in = False
-        #: The number of pages that the user's session must have counted.
+        #: The number of pages that the user's session or rate limit must have counted.
         self.views = 0
         self.port = port
         self._round_number = round_number
@@ -123,8 +125,8 @@ class Browser:
             raise PageFailed(f"HTTP {status}: {body[:100]!r}") from None
         page.origin_reads += report.get("origin_reads", 0)
         for error in report.get("errors", []):
-            server = ADDRESSES.index(error["server"])
-            page.errors.append(ClientError(server, error["command"], error["reason"], error["began"]))
+            server = ADDRESSES.index(error["server"]) if error["server"] in ADDRESSES else None
+            page.errors.append(ClientError(server, error["command"], error["reason"], error["began"], error["gave_up"]))
         if status != 200:
             raise PageFailed(report["failure"])
         return report
@@ -147,9 +149,13 @@ class Application(ABC):
     users_per_visitor: ClassVar[int] = 1
     #: The page that reads the keys with the numbers `first` to `first + count`.
     lesson: ClassVar[str] = "/lesson"
+    #: True if the client avoids a failed server on later pages, too.
+    bans_servers: ClassVar[bool] = False
 
-    def __init__(self, directory: Path) -> None:
+    def __init__(self, directory: Path, addresses: Sequence[str] = ADDRESSES) -> None:
         self.directory = directory
+        #: The client's servers, each as `host:port` or as the path of a Unix socket.
+        self.addresses = addresses
         self.web_servers: list[WebServer] = []
         self.browsers: list[list[Browser]] = []
 
@@ -171,18 +177,21 @@ class Application(ABC):
             self.unrecorded_page(), self.lesson, first=first, count=count
         )
 
-    def count_lost_items(self) -> int:
-        """Returns how many of the items that `warm` stored are missing, if the application has enough to tell."""
-        return 0
+    def take_census(self) -> Census | None:
+        """Compares the cached objects with the origin, if the application can list them."""
+        return None
 
-    def reset_clients(self) -> None:  # noqa: B027
-        """Makes cache clients use all servers again, if they remember failures between pages."""
+    def reset_clients(self) -> None:
+        """Makes cache clients use all servers again, without waiting for the end of their bans."""
+        if self.bans_servers:
+            for server in self.web_servers:
+                server.replace_workers(self.addresses)
 
     def start(self) -> None:
         self.directory.mkdir()
         self.install()
         for server in self.web_servers:
-            server.start()
+            server.start(self.addresses)
 
     def stop(self) -> None:
         for server in self.web_servers:
@@ -210,9 +219,10 @@ def visiting(applications: Sequence[Application], load: float, seed: str, pages:
         interval = application.visitors / (application.pages_per_second * load)
         pause = chance.uniform(0, interval)
         while not stop.wait(pause):
-            page = Page(application.name, time.monotonic())
+            browser = chance.choice(application.browsers[visitor])
+            page = Page(application.name, time.monotonic(), user=browser.name)
             try:
-                application.visit(chance.choice(application.browsers[visitor]), page, chance)
+                application.visit(browser, page, chance)
             except PageFailed as failure:
                 page.failure = str(failure)
             page.seconds = time.monotonic() - page.began

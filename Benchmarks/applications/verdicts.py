@@ -4,6 +4,7 @@ from collections.abc import Callable, Collection
 from dataclasses import dataclass
 
 from .records import ClientError, Round
+from .ways import WAYS
 
 #: The judged plays, each with the time in which a node may still send writes to the victim. A killed process resets
 #: its connections at once. A cut shows only after a request has been sent and has waited for 0.4 s.
@@ -58,12 +59,22 @@ def pages_failed_by_living_servers(played: Round, ignore_timeouts: bool) -> list
     ]
 
 
+def address_given_up_over_a_write(played: Round, ignore_timeouts: bool) -> list[str]:
+    return [
+        f"{page.application}: {error.command} at {error.began - played.outages[0].began:+.2f} s: {error.reason}"
+        for page in played.pages
+        for error in page.errors
+        if error.gave_up and error.command in ("set", "delete") and not (ignore_timeouts and error.is_timeout)
+    ]
+
+
 def restart_is_noticed(played: Round, ignore_timeouts: bool) -> list[str]:
     found = []
     for page in played.pages:
         if ignore_timeouts and any(error.is_timeout for error in page.errors):
             continue
         harms = [page.failure, "logout" * page.is_logout, "stale value" * bool(page.stale_values)]
+        harms.append("counter reset" * page.is_counter_reset)
         harms += ["extra origin read" * bool(page.extra_origin_reads), *(error.reason for error in page.errors)]
         found += [f"{page.application}: {harm}" for harm in harms if harm]
     return found
@@ -78,18 +89,19 @@ class Rule:
     title: str
     find: Callable[[Round, bool], list[str]]
     plays: Collection[str] = tuple(IN_FLIGHT_SECONDS)
+    ways: Collection[str] = ("list",)
 
     def violations(self, rounds: list[Round], servers: str, ignore_timeouts: bool) -> list[str]:
         return [
             f"{played.play} {played.number}: {text}"
             for played in rounds
-            if played.servers == servers and played.play in self.plays
+            if played.servers == servers and played.play in self.plays and played.way in self.ways
             for text in self.find(played, ignore_timeouts)
         ]
 
 
 RULES = [
-    Rule("mediawiki", "MediaWiki stays broken after the outage", wiki_stays_broken),
+    Rule("mediawiki", "MediaWiki stays broken after the outage", wiki_stays_broken, ways=WAYS),
     Rule(
         "wordpress",
         "pecl-memcache gives up a living server, except on a delete or a write in flight",
@@ -105,5 +117,13 @@ RULES = [
         "the play in-place causes an error, a logout, a stale value or an extra origin read",
         restart_is_noticed,
         plays=["in-place"],
+        ways=WAYS,
+    ),
+    Rule(
+        None,
+        "a client gives up the near node over a `set` or `delete`",
+        address_given_up_over_a_write,
+        plays=["kill", "pause", "pause-again"],
+        ways=["near"],
     ),
 ]

@@ -100,8 +100,9 @@ def lesson(request: HttpRequest) -> JsonResponse:
 
 
 def census(request: HttpRequest) -> JsonResponse:
-    keys = [key(number) for number in Article.objects.values_list("id", flat=True)]
-    return JsonResponse({"missing": len(keys) - len(cache.get_many(keys))})
+    keys = [key(number) for number in range(int(request.GET["size"]))]
+    found = cache.get_many(keys)
+    return JsonResponse({"versions": [found[name]["version"] if name in found else None for name in keys]})
 
 
 def origin_reads(request: HttpRequest) -> int:
@@ -118,16 +119,22 @@ def reason_of(error: BaseException) -> str:
     return f"{type(error).__name__}: {text}"
 
 
+def address_of(client: Client) -> str:
+    return client.server if isinstance(client.server, str) else "{}:{}".format(*client.server)
+
+
 def report_failure(request: HttpRequest, exception: Exception | None = None) -> JsonResponse:
     """Reports the exception that failed a page. Only its traceback names the server and the command."""
     error = exception or sys.exception()
     assert error is not None
     calls = [
-        {"server": "{}:{}".format(*client.server), "command": frame.f_code.co_name}
+        {"server": address_of(client), "command": frame.f_code.co_name}
         for frame, _ in traceback.walk_tb(error.__traceback__)
         if isinstance(client := frame.f_locals.get("self"), Client)
     ]
-    errors = [{**call, "reason": reason_of(error), "began": time.monotonic()} for call in calls[:1]]
+    # pymemcache avoids a server after an OSError, but not after an error reply or an orderly close.
+    details = {"reason": reason_of(error), "began": time.monotonic(), "gave_up": isinstance(error, OSError)}
+    errors = [call | details for call in calls[:1]]
     report = {"failure": reason_of(error), "errors": errors, "origin_reads": origin_reads(request)}
     return JsonResponse(report, status=500)
 

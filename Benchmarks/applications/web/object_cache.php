@@ -39,7 +39,7 @@ final class ObjectCache
     {
         $client = new Memcache();
         foreach ($servers as $server) {
-            [$host, $port] = explode(':', $server);
+            [$host, $port] = $server[0] === '/' ? ["unix://$server", 0] : explode(':', $server);
             $client->addServer(
                 $host, (int) $port, true, 1, self::TIMEOUT_SECONDS, self::RETRY_SECONDS, true, [$this, 'recordFailure']
             );
@@ -74,6 +74,7 @@ final class ObjectCache
             'command' => $this->command,
             'reason' => trim((string) $reason),
             'began' => $this->began,
+            'gave_up' => true,
         ];
         // The extension now sends the same command to the next server.
         $this->began = hrtime(true) / 1e9;
@@ -92,6 +93,10 @@ $report = ['versions' => [], 'origin_reads' => 0];
 
 if (isset($_GET['first'])) {
     $cache->readNewKeys((int) $_GET['first'], (int) $_GET['count']);
+} elseif (isset($_GET['size'])) {
+    foreach (range(0, $_GET['size'] - 1) as $object) {
+        $report['versions'][] = $cache->call('get', $object)['version'] ?? null;
+    }
 } elseif (isset($_GET['objects'])) {
     foreach (array_map('intval', explode(',', $_GET['objects'])) as $object) {
         $post = $cache->call('get', $object);

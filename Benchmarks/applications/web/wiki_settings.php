@@ -8,7 +8,10 @@ $wgMainCacheType = CACHE_MEMCACHED;
 $wgParserCacheType = CACHE_MEMCACHED;
 $wgMessageCacheType = CACHE_MEMCACHED;
 $wgSessionCacheType = CACHE_MEMCACHED;
-$wgMemCachedServers = explode(',', getenv('CACHE_SERVERS'));
+$wgMemCachedServers = array_map(
+    fn ($server) => $server[0] === '/' ? "unix://$server" : $server,
+    explode(',', getenv('CACHE_SERVERS'))
+);
 
 // A few keys decide how an outage ends. The prefix moves them to other servers in each round.
 $wgCachePrefix = "wiki-{$_SERVER['HTTP_X_ROUND']}";

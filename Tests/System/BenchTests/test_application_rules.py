@@ -9,11 +9,14 @@ import pytest
 
 sys.path.append(str(Path(__file__).resolve().parents[3] / "Benchmarks"))
 
+from applications.__main__ import parse_options, plan
 from applications.catalogue import Catalogue, count_stale
 from applications.comparisons import compare
 from applications.records import ClientError, Outage, Page, Round
+from applications.reports import report_on
 from applications.tables import comparison_table, summarise, table
 from applications.verdicts import RULES
+from applications.ways import haproxy_settings
 
 VICTIM, OTHER = 0, 1
 UNREACHABLE = "SERVER_ERROR owner unreachable"
@@ -73,12 +76,15 @@ def test_the_wiki_is_broken_if_it_fails_in_the_last_phase(began, failure, is_bro
 
 def test_the_table_puts_the_servers_next_to_each_other():
     bad = Page("django", 0, seconds=2, failure="500", stale_values=3, is_logout=True, origin_reads=700)
+    bad.is_counter_reset = True
     good = Page("django", 0, origin_reads=1)
-    rounds = [round_of("cut", good, servers="memcached"), *[round_of("cut", bad, good, forwarded=60)] * 2]
+    ours = replace(round_of("cut", bad, good, forwarded=60), stale_objects={"django": 4, "oslo": 9})
+    rounds = [round_of("cut", good, servers="memcached"), ours, ours]
     lines = table(summarise(rounds, ["django"])).splitlines()
     assert lines[0].startswith("Each cell is Kiln / memcached")
     cells = [cell.strip() for cell in lines[-1].strip("|").split("|")]
-    assert cells == ["cut (2)", "Django", "4 / 1", "2 / 0", "2 / 0", "6 / 0", "2 / 0", "1,402 / 1", "60 % / 0 %"]
+    assert cells[:2] == ["cut (2)", "Django"]
+    assert cells[2:] == ["4 / 1", "2 / 0", "2 / 0", "6 / 0", "8 / 0", "2 / 0", "2 / 0", "1,402 / 1", "60 % / 0 %"]
 
 
 def test_only_older_versions_are_stale():
@@ -95,7 +101,8 @@ def test_no_object_is_read_while_it_is_written():
 
 
 @pytest.mark.parametrize(
-    "harm", [{"failure": "HTTP 500"}, {"is_logout": True}, {"stale_values": 1}, {"extra_origin_reads": 1}]
+    "harm",
+    [{"failure": "500"}, {"is_logout": True}, {"stale_values": 1}, {"extra_origin_reads": 1}, {"is_counter_reset": 1}],
 )
 def test_a_restart_in_place_must_go_unnoticed(harm):
     assert violations(round_of("in-place", Page("django", 1.0, origin_reads=1))) == []
@@ -139,3 +146,93 @@ def test_a_crash_may_cost_a_tenth_more_items():
 def test_a_single_round_is_not_compared():
     assert missed("kill", "django", (100, 5000), (0, 1500), rounds=1) == []
     assert "not compared" in comparison_table([])
+
+
+def report(rounds):
+    return report_on(rounds, sorted({page.application for played in rounds for page in played.pages}), 1.0, False)
+
+
+def with_logouts(play, count, application="django", servers="kiln", **fields):
+    pages = [Page(application, 1.0, is_logout=True)] * count
+    return replace(round_of(play, Page("django", 1.0), *pages, servers=servers), **fields)
+
+
+@pytest.mark.parametrize(
+    ("play", "logouts", "rounds", "fields", "is_missed"),
+    [
+        ("cut", 12, 6, {}, False),
+        ("cut", 13, 6, {}, True),
+        ("pause", 6, 6, {}, False),
+        ("pause", 7, 6, {}, True),
+        ("pause", 7, 5, {}, False),
+        ("pause", 7, 6, {"application": "ruby"}, False),
+        ("pause", 7, 6, {"way": "near"}, False),
+        ("pause", 7, 6, {"servers": "memcached"}, False),
+        ("kill", 100, 6, {}, False),
+    ],
+)
+def test_cuts_and_pauses_may_cost_few_logouts_with_a_server_list(play, logouts, rounds, fields, is_missed):
+    played = [with_logouts(play, count, **fields) for count in [logouts] + [0] * (rounds - 1)]
+    assert len(report(played).missed) == is_missed
+
+
+@pytest.mark.parametrize(("logouts", "is_missed"), [((1, 5, 1), False), ((1, 0, 2), True)])
+def test_the_third_pause_may_cost_no_more_than_the_first(logouts, is_missed):
+    rounds = [with_logouts("pause-again", count, outage_count=n) for n, count in enumerate(logouts, 1)]
+    assert len(report(rounds * 2).missed) == is_missed
+
+
+@pytest.mark.parametrize(("play", "lost", "is_missed"), [("cut", 15, False), ("cut", 16, True), ("kill", 1500, False)])
+def test_nearly_all_unchanged_items_must_return(play, lost, is_missed):
+    played = with_logouts(play, 0, unchanged_items=1500, unchanged_items_lost=lost)
+    assert len(report([played] * 6).missed) == is_missed
+
+
+@pytest.mark.parametrize(("kiln", "memcached", "is_missed"), [(0, 0, False), (2, 2, False), (1, 0, True)])
+def test_a_stall_may_cost_no_more_sessions_than_on_memcached(kiln, memcached, is_missed):
+    rounds = [with_logouts("stall", kiln, "ruby"), with_logouts("stall", memcached, "ruby", "memcached")]
+    assert len(report(rounds * 2).missed) == is_missed
+
+
+@pytest.mark.parametrize(
+    ("way", "play", "command", "gave_up", "cause", "is_missed"),
+    [
+        ("near", "kill", "delete", True, "delete", True),
+        ("near", "pause", "set", True, "set", True),
+        ("near", "pause", "add", True, "other", False),
+        ("near", "kill", "set", False, None, False),
+        ("near", "near-kill", "set", True, "set", False),
+        ("haproxy", "kill", "delete", True, "delete", False),
+    ],
+)
+def test_no_client_may_give_up_the_near_node_over_a_write(way, play, command, gave_up, cause, is_missed):
+    page = Page("wordpress", 2.0, errors=[ClientError(None, command, TIMEOUT, 2.0, gave_up)])
+    result = report([replace(round_of(play, page), way=way)])
+    assert len(result.missed) == is_missed
+    assert result.rows[0].given_up == {name: name == cause for name in ("set", "delete", "other")}
+    assert ("No client gave up" not in result.tables) == gave_up
+
+
+@pytest.mark.parametrize(("users", "is_missed"), [(["0", "0", "0"], False), (["0", "1"], True)])
+def test_a_kill_of_the_near_node_may_log_out_one_in_twenty_users(users, is_missed):
+    pages = [Page("ruby", 1.0, user=str(number)) for number in range(20)] * 2
+    pages += [Page("ruby", 2.0, user=user, is_logout=True) for user in users]
+    result = report([replace(round_of("near-kill", *pages), way="near")] * 5)
+    assert len(result.missed) == is_missed
+    assert f" {len(set(users))} of 20 " in result.tables
+
+
+def test_each_play_runs_only_where_it_applies(monkeypatch):
+    monkeypatch.setattr(sys, "argv", ["apps", "--plays=cut:6,pause-again:4,near-kill:1"])
+    monkeypatch.setattr("signal.signal", lambda *_: None)
+    rounds = {}
+    for job in plan(parse_options()):
+        rounds.setdefault((job.play, job.way, job.servers), []).append(list(job.rounds))
+    setups = [("list", "kiln"), ("list", "memcached"), ("haproxy", "kiln"), ("near", "kiln")]
+    expected = {(play, *setup): [[0, 1, 2], [3, 4, 5]] for play in ("cut", "pause-again") for setup in setups}
+    assert rounds == expected | {("near-kill", "near", "kiln"): [[0]]}
+
+
+def test_haproxy_gets_the_manuals_settings():
+    settings = haproxy_settings()
+    assert "option httpchk GET /readyz" in settings and settings.endswith(" 10.77.0.3:11211\n")

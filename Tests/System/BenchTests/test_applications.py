@@ -15,7 +15,8 @@ def play(*words):
     """Returns the finished run and its results."""
     if reason := reason_to_skip():
         pytest.skip(reason)
-    command = [sys.executable, "-m", "applications", "--rounds=1", "--recovery=4", "--ignore-timeouts", *words]
+    command = [sys.executable, "-m", "applications", "--ways=list", "--rounds=1", "--recovery=4", "--ignore-timeouts"]
+    command += words
     environment = {**os.environ, "PYTHONPATH": f"{REPOSITORY}/Benchmarks:{REPOSITORY}/Tests/Support"}
     environment["UNSAFE_FOR_TESTS_ONLY_KILN"] = "follow-quickly"
     done = subprocess.run(command, env=environment, capture_output=True, text=True, check=False)

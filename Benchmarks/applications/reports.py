@@ -1,0 +1,74 @@
+"""Collects the figures and verdicts of one way to connect."""
+
+from dataclasses import dataclass
+
+from .comparisons import Comparison, compare
+from .records import Round
+from .tables import (
+    Row,
+    comparison_table,
+    given_up_table,
+    loss_table,
+    round_table,
+    rule_table,
+    summarise,
+    table,
+    target_table,
+)
+from .targets import Target, targets_of
+from .verdicts import RULES
+from .ways import WAYS, Way
+
+
+@dataclass(frozen=True)
+class Report:
+    """The result of all rounds with one way to connect."""
+
+    way: str
+    rounds: list[Round]
+    rows: list[Row]
+    #: The violations by rule and kind of server.
+    violations: dict[str, dict[str, list[str]]]
+    comparisons: list[Comparison]
+    targets: list[Target]
+
+    def named(self, title: str) -> str:
+        return f"{WAYS[self.way].title}: {title}"
+
+    @property
+    def missed(self) -> dict[str, list[str]]:
+        """Everything that fails the run, with its details."""
+        missed = {title: found["kiln"] for title, found in self.violations.items() if found.get("kiln")}
+        missed |= {one.title: [one.figures] for one in self.comparisons if one.is_missed}
+        missed |= {
+            one.title: [f"{one.measured}; the limit is {one.limit}"] for one in self.targets if one.is_met is False
+        }
+        return {self.named(title): found for title, found in missed.items()}
+
+    @property
+    def tables(self) -> str:
+        title = WAYS[self.way].title
+        parts = [f"## {title[0].upper()}{title[1:]}", table(self.rows), given_up_table(self.rows)]
+        parts.append(round_table(self.rounds))
+        if any(row.application == "django" for row in self.rows):
+            parts.append(loss_table(self.rounds))
+        if self.violations:
+            parts.append(rule_table(self.violations))
+        if self.way == Way.name:
+            parts.append(comparison_table(self.comparisons))
+        if self.targets:
+            parts.append(target_table(self.targets))
+        return "\n\n".join(filter(None, parts))
+
+
+def report_on(rounds: list[Round], applications: list[str], load: float, ignore_timeouts: bool) -> Report:
+    """Evaluates rounds that all have the same way to connect."""
+    way, plays = rounds[0].way, {played.play for played in rounds}
+    kinds = dict.fromkeys(played.servers for played in rounds)
+    violations = {
+        rule.title: {servers: rule.violations(rounds, servers, ignore_timeouts) for servers in kinds}
+        for rule in RULES
+        if rule.application in (None, *applications) and way in rule.ways and plays.intersection(rule.plays)
+    }
+    rows, comparisons = summarise(rounds, applications), compare(rounds, applications, load)
+    return Report(way, rounds, rows, violations, comparisons, list(targets_of(rounds)))
