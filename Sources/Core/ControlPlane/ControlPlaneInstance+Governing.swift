@@ -2,9 +2,9 @@
 // ControlPlaneInstance+Voters.swift handles changes to the Raft configuration.
 
 import Placement
-import Primitives
+public import Primitives
 import Raft
-import SWIM
+public import SWIM
 
 extension ControlPlaneInstance {
     mutating func govern(at now: Instant, _ effects: inout [Effect]) {
@@ -107,9 +107,6 @@ extension ControlPlaneInstance {
             }
             self.leaderState?.nextRemoval = now.advanced(
                 by: .milliseconds(settings.removalMilliseconds))
-            if departure == .leaseless {
-                self.leaderState?.quarantine(member.id, settings, at: now)
-            }
             return .remove(member.id, bootID: member.bootID, departure)
         }
         return nil
@@ -136,13 +133,11 @@ extension ControlPlaneInstance {
                 let patience: Duration = .milliseconds(settings.leaseMilliseconds)
                 return now >= last.advanced(by: patience) ? .died : nil
             }
-            // A restarted process normally replaces its predecessor. If the new process is on
-            // probation or was refused, remove the old one so that its keys get a new owner.
+            // A restarted process normally replaces its predecessor. If the new process was
+            // refused, remove the old one so that its keys get a new owner.
             if known.bootID > member.bootID {
-                let isOnTrial = known.trialUntil.map { now < $0 } ?? false
                 let isRefused = leaderState.refused.contains { $0.id == member.id }
-                return isRefused || isTooOld(known) || isOnTrial && !isFreshStart(known)
-                    ? .died : nil
+                return isRefused || isTooOld(known) ? .died : nil
             }
         }
         let last = leaderState.leaseless(since: member.id)
@@ -216,13 +211,7 @@ extension ControlPlaneInstance {
         if leaderState?.restarts.succession(of: known.id, by: known.bootID, at: now) != nil {
             return true
         }
-        if let trial = known.trialUntil, now < trial, !isFreshStart(known), !isLastOwner(known.id) {
-            return false
-        }
-        if leaderState?.quarantines.contains(where: { $0.id == known.id && now < $0.until }) == true
-        {
-            return false
-        }
+        guard remainingQuarantine(of: known, at: now) == .zero else { return false }
         // The node must have nearly caught up with the Raft log before others forward requests to
         // it.
         guard let follower = raft.followers.first(where: { $0.id == known.id }) else {
@@ -232,16 +221,9 @@ extension ControlPlaneInstance {
         return follower.match > 0 && follower.match + lag >= raft.lastIndex
     }
 
-    /// Returns true if this is the only node that owns keys, so no other node could serve them
-    /// during its probation.
-    private func isLastOwner(_ node: NodeID) -> Bool {
-        let owners = (state.topology?.members ?? []).filter { $0.weight > 0 }
-        return owners.map(\.id) == [node]
-    }
-
-    /// Returns true if a dead member returned as a new process and has not been flapping.
-    private func isFreshStart(_ known: SWIMInstance.Member) -> Bool {
-        known.deaths <= 1
-            && removedMembers.contains { $0.id == known.id && $0.bootID != known.bootID }
+    /// Returns how much longer a member that was lost repeatedly is kept out of the ring.
+    public func remainingQuarantine(of known: SWIMInstance.Member, at now: Instant) -> Duration {
+        let end = quarantines.end(of: known.id, aliveSince: known.since, settings) ?? now
+        return now.duration(to: max(now, end))
     }
 }

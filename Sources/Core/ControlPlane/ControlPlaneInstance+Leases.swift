@@ -37,7 +37,7 @@ extension ControlPlaneInstance {
             clock: now.nanoseconds, bootID: identity.bootID, installedEpoch: installedEpoch,
             settledEpoch: settled.epoch, mayVote: hasDisk && !identity.isVoteVoid,
             knownFlush: flushing.known, sweptFlush: min(flushing.swept, flushing.known),
-            willVote: hasDisk && identity.isVoteVoid, restampedEpoch: restampedEpoch)
+            willVote: hasDisk && identity.isVoteVoid, restampedEpoch: handOffs.restampedEpoch)
         restart.report(in: &request, at: now)
         guard leader != id else { return receive(request, from: id, at: now, &effects) }
         send(.leaseRequest(request), to: leader, &effects)

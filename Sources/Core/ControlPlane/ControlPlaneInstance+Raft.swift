@@ -287,6 +287,9 @@ extension ControlPlaneInstance {
             handOffs.note(command, patience: .milliseconds(settings.returnMilliseconds), at: now)
         }
         if let before, let after = state.topology, before.epoch != after.epoch {
+            if !isNear {
+                quarantines.note(command, isListed: before.placement.clientsChooseNode, at: now)
+            }
             settled.add(before, after)
             founding?.record(after)
             effects.append(.install(TableUpdate(after, flushes: knownFlushes)))

@@ -154,6 +154,7 @@ public struct ControlPlaneInstance: Sendable {
     var ranges = RangeReports()
     /// Hand-off reports from this node and, while it is the leader, from other nodes.
     var handOffs = HandOffScheduler()
+    var quarantines = Quarantines()
     /// The load of all nodes, used while this node is the leader.
     var heat = LoadBalancer()
     var locking = LockState()
@@ -167,8 +168,6 @@ public struct ControlPlaneInstance: Sendable {
     var recentOutcomes: [(term: UInt64, index: UInt64, outcome: Outcome)] = []
     /// Committed flushes that are not answered until every owner has learned of them.
     var spreading: [SpreadingRequest] = []
-    /// The epoch of the latest restamping that this node's shards have completed.
-    var restampedEpoch: UInt64 = 0
     var leaving: Leaving?
     var reopening = Reopening()
     var restart: OwnRestart

@@ -36,13 +36,6 @@ struct LeaderState: Sendable {
         var restampedEpoch: UInt64
     }
 
-    /// A node that was removed although it answered pings, and must wait before rejoining.
-    struct Quarantine: Sendable {
-        let id: NodeID
-        var until: Instant
-        var milliseconds: Int
-    }
-
     /// The time by which all leases of earlier leaders have expired.
     let earlierLeasesEnd: Instant
     let beganAt: Instant
@@ -50,7 +43,6 @@ struct LeaderState: Sendable {
     private(set) var entries: [Entry] = []
     /// Processes that this leader is about to remove; they get no more leases.
     var pendingRemovals: [(id: NodeID, bootID: UInt64)] = []
-    var quarantines: [Quarantine] = []
     /// The members that restart in place.
     var restarts = RestartLedger()
     /// Voters that are not alive, and since when.
@@ -83,24 +75,6 @@ struct LeaderState: Sendable {
         nextLook = now
         nextRemoval = now
         nextChange = now
-    }
-
-    /// The time after a quarantine ends at which its doubled duration is reset.
-    private static let exileMemory: Duration = .seconds(600)
-
-    /// Quarantines a node, doubling the duration each time.
-    mutating func quarantine(
-        _ id: NodeID, _ settings: ControlPlaneInstance.Settings, at now: Instant
-    ) {
-        let earlier = quarantines.first {
-            $0.id == id && now < $0.until.advanced(by: Self.exileMemory)
-        }
-        let wait = min(
-            earlier.map { $0.milliseconds * 2 } ?? settings.comebackMilliseconds,
-            settings.comebackLimitMilliseconds)
-        quarantines.removeAll { $0.id == id }
-        quarantines.append(
-            Quarantine(id: id, until: now.advanced(by: .milliseconds(wait)), milliseconds: wait))
     }
 
     /// The result of comparing a message's boot ID with the last one received from that node.

@@ -30,11 +30,9 @@ public struct ControlPlaneSettings: Equatable, Sendable {
     public var driftPerMille = 10
     /// Milliseconds without a lease after which a node is removed even if it answers pings.
     public var leaselessMilliseconds = 5_000
-    /// Milliseconds before a node removed for lack of a lease may rejoin, doubling each time up
-    /// to ``comebackLimitMilliseconds``.
+    /// Milliseconds of a node's first quarantine, which doubles with each further loss.
     public var comebackMilliseconds = 10_000
-    /// The maximum time, in milliseconds, that a node removed for lack of a lease must wait
-    /// before rejoining.
+    /// The longest quarantine, in milliseconds.
     public var comebackLimitMilliseconds = 300_000
     /// Milliseconds that a voter must be dead before another one takes its place.
     public var voterReplacementMilliseconds = 30_000

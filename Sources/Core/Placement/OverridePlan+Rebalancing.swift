@@ -1,10 +1,27 @@
 // Operations on plans and arcs that the rebalancer needs.
+import Algorithms
 public import Primitives
 
 extension OverridePlan {
     /// Assigns every piece to the member that would own it without overrides.
     public mutating func returnHome() {
         for index in pieces.indices { pieces[index].owner = pieces[index].home }
+    }
+
+    /// Plans the return of arcs to the members that owned them before they were lost.
+    ///
+    /// Only those members can still have the arcs' items. `members` are the future members.
+    public init(returning topology: Topology, members: [Member]) throws(PlacementError) {
+        let cuts = topology.previousOwners.flatMap { $0.holdings.flatMap(\.arc.marks) }
+        try self.init(topology, members: members, cuts: Array(cuts.sorted().uniqued()))
+        for former in topology.previousOwners {
+            guard let owner = self.topology.memberIndex(of: former.id),
+                self.topology.members[owner].weight > 0
+            else { continue }
+            for index in pieces.indices where topology.mayReturn(pieces[index].mark, to: former) {
+                pieces[index].owner = owner
+            }
+        }
     }
 
     /// Returns true if every member's planned load is within `bounds`.

@@ -142,6 +142,12 @@ extension Topology {
         }?.epoch
     }
 
+    /// Returns true if a previous owner may still have valid items at a mark.
+    func mayReturn(_ mark: ArcMark, to former: PreviousOwner) -> Bool {
+        former.isFollowed(in: records[records.index(covering: mark)])
+            && former.holdings.contains { $0.arc.contains(mark) }
+    }
+
     /// Returns the arcs that a hand-off gives back to their previous owner.
     ///
     /// The result is empty once the target has become the owner.

@@ -27,14 +27,6 @@ extension SWIMInstance {
         public internal(set) var stored: UInt32 = 0
         /// The time when ``status`` last changed, on the local clock.
         public internal(set) var since: Instant
-        /// The end of the member's trial period, or nil if it is not on trial.
-        ///
-        /// A member that comes back after being declared dead should be kept out of the ring until
-        /// then. Each death within ``Settings/flapMemoryMinutes`` doubles the period, so that a
-        /// flapping member changes the ring only once.
-        public internal(set) var trialUntil: Instant?
-        /// The number of times the member was recently declared dead.
-        public internal(set) var deaths = 0
 
         /// The total size of the strings in ``metadata``, cached so that filling a datagram does
         /// not have to read them.

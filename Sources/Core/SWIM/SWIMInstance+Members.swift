@@ -29,8 +29,8 @@ extension SWIMInstance {
 
     /// Updates the status, incarnation and boot ID of the member at `index`.
     ///
-    /// All such changes go through this method, so that the counts, probe order, gossip queue and
-    /// trial periods stay consistent.
+    /// All such changes go through this method, so that the counts, probe order and gossip queue
+    /// stay consistent.
     mutating func adopt(
         _ precedence: Precedence, suspicion: Suspicion? = nil, at index: Int, now: Instant,
         _ effects: inout [Effect]
@@ -50,40 +50,11 @@ extension SWIMInstance {
         count(at: index, 1)
         if precedence.status != before {
             members[index].since = now
-            statusChanged(from: before, at: index, now: now)
+            if precedence.status == .dead { resetStrangers() }
+            if precedence.status.isLive && !before.isLive { addToRounds(members[index].id) }
         }
         gossipQueue.add(members[index].id)
         effects.append(.memberChanged(members[index]))
-    }
-
-    private mutating func statusChanged(from before: Status, at index: Int, now: Instant) {
-        let id = members[index].id
-        switch members[index].status {
-        case .dead:
-            resetStrangers()
-            members[index].deaths += 1
-            members[index].trialUntil = nil
-        case .left:
-            members[index].deaths = 0
-            members[index].trialUntil = nil
-        case .alive, .suspect:
-            if !before.isLive { addToRounds(id) }
-            if !before.isLive || members[index].trialUntil != nil {
-                beginTrial(at: index, now: now)
-            }
-        }
-    }
-
-    /// Starts the trial period of a member that came back after being declared dead.
-    ///
-    /// The period restarts if the member is suspected during it. A near node has no trial period,
-    /// because it owns no keys and its clients have no other node to ask.
-    private mutating func beginTrial(at index: Int, now: Instant) {
-        let deaths = members[index].deaths
-        guard deaths > 0, !members[index].metadata.isNear else { return }
-        let seconds = min(
-            settings.trialSeconds << min(deaths - 1, 16), settings.trialLimitSeconds)
-        members[index].trialUntil = now.advanced(by: .seconds(seconds))
     }
 
     /// Adds the member at `index` to the counts (1), or takes it out of them (-1).
@@ -178,7 +149,7 @@ extension SWIMInstance {
     /// urgent.
     static var housekeepingInterval: Duration { .seconds(1) }
 
-    /// Removes members that died long ago, and ends expired trial periods.
+    /// Removes members that died long ago.
     mutating func runHousekeepingIfDue(at now: Instant, _ effects: inout [Effect]) {
         guard now >= housekeepingAt else { return }
         housekeepingAt = now.advanced(by: Self.housekeepingInterval)
@@ -186,14 +157,7 @@ extension SWIMInstance {
             let age = members[index].since.duration(to: now)
             if !members[index].status.isLive, age >= .minutes(settings.deadMemoryMinutes) {
                 forget(at: index, &effects)
-                continue
             }
-            guard members[index].status == .alive else { continue }
-            if let until = members[index].trialUntil, now >= until {
-                members[index].trialUntil = nil
-                effects.append(.memberChanged(members[index]))
-            }
-            if age >= .minutes(settings.flapMemoryMinutes) { members[index].deaths = 0 }
         }
         refreshFreeze(at: now, &effects)
     }

@@ -66,7 +66,6 @@ extension SWIMInstance {
         count(at: index, -1)
         members[index].metadata = facts
         count(at: index, 1)
-        if facts.isNear { members[index].trialUntil = nil }
         return true
     }
 

@@ -51,8 +51,8 @@ public struct SWIMInstance: Sendable {
         case send(Message, to: Address)
         /// Sends a message over a stream; delivery is not guaranteed.
         case sendStream(Message, to: Address)
-        /// A member is new, or its status, incarnation, boot ID, metadata, trial period or
-        /// ``Member/isAvoided`` has changed.
+        /// A member is new, or its status, incarnation, boot ID, metadata or ``Member/isAvoided``
+        /// has changed.
         case memberChanged(Member)
         /// A member that died or left long ago was removed.
         case memberForgotten(NodeID)

@@ -90,14 +90,6 @@ extension SWIMInstance {
         public var freezesRemovals = true
         /// The time for which a death counts as recent.
         public var freezeSeconds = 60
-        /// The time for which a member is kept out of the ring when it comes back after first being
-        /// declared dead.
-        public var trialSeconds = 10
-        /// The maximum time for which a member that keeps failing is kept out of the ring after it
-        /// returns.
-        public var trialLimitSeconds = 300
-        /// The time for which a member must stay alive before its earlier deaths are forgotten.
-        public var flapMemoryMinutes = 10
 
         /// The maximum size of the member table, including dead members, which are evicted first.
         public var memberLimit = 2_048
@@ -149,9 +141,6 @@ extension SWIMInstance {
             try Self.check("leaveMilliseconds", leaveMilliseconds, 0...60_000)
             try Self.check("deadMemoryMinutes", deadMemoryMinutes, 1...10_080)
             try Self.check("freezeSeconds", freezeSeconds, 0...86_400)
-            try Self.check("trialSeconds", trialSeconds, 0...3_600)
-            try Self.check("trialLimitSeconds", trialLimitSeconds, trialSeconds...86_400)
-            try Self.check("flapMemoryMinutes", flapMemoryMinutes, 1...10_080)
             try Self.check("memberLimit", memberLimit, 2...WireLimits.updates)
             try Self.check("probeLimit", probeLimit, 1...64)
             try Self.check("urgentLimit", urgentLimit, 1...WireLimits.updates)

@@ -34,7 +34,7 @@ package struct UnsafeSwitches: OptionSet, Sendable {
     /// Accept writes with an outdated fencing token.
     package static let ignoresFences = UnsafeSwitches(rawValue: 32)
 
-    /// Readmit flapping nodes quickly, without lengthening their probation each time.
+    /// Readmit flapping nodes quickly, without lengthening their quarantine each time.
     ///
     /// Without this, a long test would soon have few owners left. Nodes that acknowledged an
     /// invalidation late may also cache hot keys again almost immediately.
@@ -106,13 +106,12 @@ package struct UnsafeSwitches: OptionSet, Sendable {
         return ServeLease(end: Instant(nanoseconds: .max), settled: .max, delivered: .max)
     }
 
-    /// Returns the control plane settings to use, with short probations for `forgivesAtOnce`.
+    /// Returns the control plane settings to use, with short quarantines for `forgivesAtOnce`.
     package func settings(
         _ settings: ControlPlaneInstance.Settings
     ) -> ControlPlaneInstance.Settings {
         guard contains(.forgivesAtOnce) else { return settings }
         var settings = settings
-        (settings.swim.trialSeconds, settings.swim.trialLimitSeconds) = (1, 2)
         (settings.comebackMilliseconds, settings.comebackLimitMilliseconds) = (1_000, 2_000)
         return settings
     }

@@ -33,15 +33,15 @@ def test_a_near_node_can_have_a_tcp_port(tmp_path):
         assert run_kiln("set", "key", "value", "--server", f"127.0.0.1:{port}").returncode == 0
 
 
-def test_a_near_node_is_never_on_probation(tmp_path):
+def test_a_near_node_is_never_in_quarantine(tmp_path):
     with Cluster([1]) as cluster, ExitStack() as stack:
         owner = cluster.nodes[0]
-        for crashes in range(3):
+        for crashes in range(4):
             near = start_near(stack, owner.peer, tmp_path, "web")
             wait_until(lambda: members(owner).get("web", {}).get("state") == "alive", owner.log)
             assert members(owner)["web"]["trial_s"] == 0
             wait_until(lambda node=near: stores(node), near.log)
-            if crashes < 2:
+            if crashes < 3:
                 near.kill()
                 wait_until(lambda: members(owner)["web"]["state"] == "dead", owner.log)
 

@@ -108,11 +108,11 @@ def test_a_rolling_restart_does_not_wait_for_a_member_that_was_outside_the_ring(
             return next(entry for entry in first.verb("members")["members"] if entry["name"] == "n2")
 
         wait_until(lambda: all(entry["voter"] for entry in first.verb("members")["members"]), "all vote")
-        # Each crash doubles the probation, until it outlasts the command's wait of 30 s.
-        while (member().get("trial_s") or 0) <= 35:
+        # The third crash puts it in quarantine.
+        while not member()["trial_s"]:
             cluster.nodes[2].kill()
-            wait_until(lambda: member()["state"] == "dead", "it is declared dead")
+            wait_until(lambda: member()["weight_in_force"] is None, "it is removed")
             cluster.restart(2)
-            wait_until(lambda: member()["state"] == "alive", "it is back")
+            wait_until(lambda: member()["in_ring"] or member()["trial_s"], "it is back")
         done = run_kiln("restart", "--all", "--server", first.name, timeout=120)
         assert done.returncode == 0 and done.stdout.endswith("restarted 3 of 3 nodes\n"), done

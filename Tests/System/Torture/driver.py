@@ -18,8 +18,8 @@ from world import World
 SERVING_SECONDS = 10.0
 #: And until all nodes own keys again: one that was taken out for dead comes back by a change of the table.
 WHOLE_SECONDS = 20.0
-#: Who comes back from the dead is kept waiting: for 10 s, each time twice as long, and for so long at most (in the
-#: sources `trialLimitSeconds` and `comebackLimitMilliseconds`). With `--shipped-settings` that is added.
+#: A node that is lost repeatedly is kept waiting: for 10 s, each time twice as long, and for so long at most (in the
+#: sources `comebackLimitMilliseconds`). With `--shipped-settings` that is added.
 LONGEST_WAIT_SECONDS = 300.0
 
 

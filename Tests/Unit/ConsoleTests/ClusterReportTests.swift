@@ -62,7 +62,7 @@ import Testing
         ),
         (
             #","weight_in_force":null,"set_weight":null,"draining":false,"trial_s":12"#,
-            "1  yes    on probation after a failure: gets its keys back in 12 s\n"
+            "1  yes    in quarantine after repeated failures: gets its keys back in 12 s\n"
         ),
     ])
     func membersExplainThemselves(_ facts: String, _ end: String) throws {

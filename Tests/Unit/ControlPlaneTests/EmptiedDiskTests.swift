@@ -131,7 +131,6 @@ import Testing
         #expect(!cluster["a"].instance.isLeader)
         cluster.isolated = []
         cluster.drops = { _ in false }
-        // The node has died twice recently, so it rejoins on probation.
         cluster.run(milliseconds: 60_000)
         for name in Self.names {
             #expect(cluster.members(name) == Self.names)

@@ -38,7 +38,7 @@ private struct Mover {
                 return
             }
             let share = arcs.reduce(0) { $0 + $1.share }
-            #expect(share <= Self.part + 1e-9)
+            #expect(share <= Self.part + 1e-9 || topology.previousOwners.contains { $0.id == to })
             let begun = try #require(try topology.beginningHandOff(of: arcs, from: from, to: to))
             let switched = try #require(try begun.switchingHandOff(begun.epoch))
             topology = try #require(try switched.endingHandOff(begun.epoch))
@@ -252,17 +252,24 @@ private struct Mover {
         #expect(command.protobuf.count < RaftInstance.Settings().payloadLimitBytes)
     }
 
-    @Test func whoIsTakenOutAgainAndAgainStaysOutForLonger() {
-        var leaderState = LeaderState(at: Instant(nanoseconds: 0), earlierLeases: .zero)
-        let (id, settings) = (NodeID(7), ControlPlaneInstance.Settings())
-        var (now, waits) = (Instant(nanoseconds: 0), [Int]())
-        for secondsBetween in [1, 1, 1, 1, 1, 1, 599, 601, 1] {
-            leaderState.quarantine(id, settings, at: now)
-            waits.append(leaderState.quarantines[0].milliseconds / 1_000)
-            now = leaderState.quarantines[0].until.advanced(by: .seconds(secondsBetween))
+    @Test(
+        "a member that was lost gets its own arcs back, with one hand-off from each source",
+        arguments: [3, 5])
+    func returnsOwnArcs(count: Int) throws {
+        var mover = try Mover(count)
+        let (before, lost) = (
+            try RoutingTable(mover.topology, for: NodeID(0)), mover.topology.members[1]
+        )
+        mover.topology = try mover.topology.losing(lost.id)
+        try mover.change(mover.topology.members + [lost])
+        try mover.settle()
+        let after = try RoutingTable(mover.topology, for: NodeID(0))
+        let moved = (0..<5_000).map { Array("key-\($0)".utf8) }.count { key in
+            let hash = KeyHash(of: key.span.bytes)
+            return before.route(key.span.bytes, hash).owner
+                != after.route(key.span.bytes, hash).owner
         }
-        #expect(waits == [10, 20, 40, 80, 160, 300, 300, 300, 10])
-        #expect(leaderState.quarantines.count == 1)
+        #expect(moved == 0 && mover.count == count - 1 && mover.topology.previousOwners.isEmpty)
     }
 
     @Test func nobodyIsLeftToOwnAnything() throws {

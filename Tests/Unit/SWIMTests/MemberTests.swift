@@ -5,44 +5,6 @@ import Testing
 
 /// Tests the data kept about a member besides its status, and the rules for accepting messages.
 @Suite struct MemberTests {
-    @Test("each death doubles the trial, up to its limit; a long life or a good-bye forgives")
-    func trials() throws {
-        var instance = try Lone.instance()
-        Lone.hear(Lone.update(2), &instance)
-        func trialAfterDeath(_ incarnation: UInt64) throws -> Int64 {
-            Lone.hear(Lone.update(2, .dead, incarnation: incarnation), &instance)
-            #expect(instance.member(NodeID(2))?.trialUntil == nil)
-            Lone.hear(Lone.update(2, incarnation: incarnation + 1), &instance)
-            let until = try #require(instance.member(NodeID(2))?.trialUntil)
-            return instance.lastInstant.duration(to: until).wholeNanoseconds / 1_000_000_000
-        }
-        for (count, seconds) in [10, 20, 40, 80, 160, 300, 300].enumerated() {
-            #expect(try trialAfterDeath(UInt64(count + 1)) == Int64(seconds))
-        }
-        Lone.hear(Lone.update(2, .left, incarnation: 20), &instance)
-        Lone.hear(Lone.update(2, incarnation: 21), &instance)
-        #expect(instance.member(NodeID(2))?.trialUntil == nil, "it went of its own will")
-        #expect(try trialAfterDeath(21) == 10)
-    }
-
-    @Test("a suspicion during a trial begins it anew, outside of one it begins none")
-    func suspicionOnTrial() throws {
-        var instance = try Lone.instance()
-        Lone.hear(Lone.update(2), &instance)
-        Lone.hear(Lone.update(2, .suspect, accusers: [NodeID(3)]), &instance)
-        Lone.hear(Lone.update(2, incarnation: 2), &instance)
-        #expect(instance.member(NodeID(2))?.trialUntil == nil)
-        Lone.hear(Lone.update(2, .dead, incarnation: 2), &instance)
-        Lone.hear(Lone.update(2, incarnation: 3), &instance)
-        let first = try #require(instance.member(NodeID(2))?.trialUntil)
-        _ = Lone.receive(
-            .gossip, from: 3, updates: [Lone.update(2, .suspect, incarnation: 3)], at: 50,
-            &instance)
-        Lone.hear(Lone.update(2, incarnation: 4), &instance)
-        let second = try #require(instance.member(NodeID(2))?.trialUntil)
-        #expect(first.duration(to: second) == .milliseconds(50))
-    }
-
     @Test("what a member stores is taken from each message of a member, and from nobody else")
     func stored() throws {
         var instance = try Lone.instance()

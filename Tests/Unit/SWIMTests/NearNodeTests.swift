@@ -59,19 +59,4 @@ import Testing
         #expect(cluster.run(atMost: .seconds(15)) { $0.agree } != nil)
         #expect(cluster.changes(to: .dead, of: [0, 1, 2], seenBy: [0, 1, 2]).isEmpty)
     }
-
-    @Test func onlyARegularMemberIsOnProbation() throws {
-        var cluster = try TestCluster(3, seed: 1, near: 1)
-        for (index, firstNear) in [(2, 3), (3, 3), (2, 2)] {
-            cluster.crash(index)
-            cluster.run(milliseconds: 6_000)
-            try #require(cluster.status(index, seenBy: 0) == .dead)
-            cluster.firstNear = firstNear
-            try cluster.restart(index, bootID: UInt64(cluster.now.nanoseconds))
-            cluster.input(.join([TestCluster.address(0)]), to: index)
-            try #require(cluster.run(atMost: .seconds(5)) { $0.agree } != nil)
-            let member = try #require(cluster.nodes[0].instance.member(TestCluster.id(index)))
-            #expect((member.trialUntil == nil) == (index >= firstNear))
-        }
-    }
 }

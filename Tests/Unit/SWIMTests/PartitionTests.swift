@@ -74,50 +74,14 @@ import Testing
             cluster.changes(to: .dead, of: Array(3..<10), seenBy: cluster.running).isEmpty)
     }
 
-    @Test("one that stops for 8 s in every 8.3 s is on trial from its first death on")
-    func flapping() throws {
-        var cluster = try TestCluster(5, seed: 3)
-        var changesOfTheRing = 0
-        var isInRing = true
-        for _ in 0..<8 {
-            cluster.pause(1, milliseconds: 8_000)
-            for _ in 0..<830 {
-                cluster.tick()
-                let member = try #require(
-                    cluster.nodes[0].instance.member(TestCluster.id(1)))
-                let belongsIn = member.status.isLive && member.trialUntil == nil
-                if belongsIn != isInRing {
-                    changesOfTheRing += 1
-                    isInRing = belongsIn
-                }
-            }
-        }
-        #expect(changesOfTheRing <= 2)
-        #expect(cluster.changes(to: .dead, of: [1], seenBy: [0]).count >= 3, "it did come and go")
-        cluster.run(milliseconds: 320_000)
-        let member = try #require(cluster.nodes[0].instance.member(TestCluster.id(1)))
-        #expect(member.status == .alive && member.trialUntil == nil, "the trial ends")
-    }
-
-    @Test("3 of 10 stop for 8 s in every 8.3 s: each leaves the ring once, no healthy one does")
+    @Test("3 of 10 stop for 8 s in every 8.3 s, and no healthy one is declared dead")
     func threeFlap() throws {
         var cluster = try TestCluster(10, seed: 5)
-        var changes = [0, 0, 0]
-        var isInRing = [true, true, true]
         for _ in 0..<6 {
             for index in 0..<3 { cluster.pause(index, milliseconds: 8_000) }
-            for _ in 0..<830 {
-                cluster.tick()
-                for index in 0..<3 {
-                    let member = try #require(
-                        cluster.nodes[9].instance.member(TestCluster.id(index)))
-                    let belongsIn = member.status.isLive && member.trialUntil == nil
-                    if belongsIn != isInRing[index] { changes[index] += 1 }
-                    isInRing[index] = belongsIn
-                }
-            }
+            cluster.run(milliseconds: 8_300)
         }
-        #expect(changes == [1, 1, 1])
+        #expect(cluster.changes(to: .dead, of: [0], seenBy: [9]).count >= 3, "it did come and go")
         #expect(
             cluster.changes(to: .dead, of: Array(3..<10), seenBy: cluster.running).isEmpty)
     }

@@ -217,9 +217,6 @@ extension Scenario {
             text += " by " + member.accusers.map(\.description).joined(separator: " ")
         }
         if member.bootID != 1 { text += " boot-id \(member.bootID)" }
-        if let trial = member.trialUntil {
-            text += " on trial until \(trial.nanoseconds / 1_000_000)"
-        }
         return text
     }
 }

@@ -12,8 +12,8 @@ extension ControlPlaneInstance {
 
     /// Records that this node has restamped its items, and tells the leader at once.
     mutating func itemsRestamped(_ epoch: UInt64, at now: Instant, _ effects: inout [Effect]) {
-        guard epoch > restampedEpoch else { return }
-        (restampedEpoch, askAt) = (epoch, now)
+        guard epoch > handOffs.restampedEpoch else { return }
+        (handOffs.restampedEpoch, askAt) = (epoch, now)
         askForLeaseIfDue(at: now, &effects)
     }
 

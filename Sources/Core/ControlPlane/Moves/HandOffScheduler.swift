@@ -32,6 +32,8 @@ struct HandOffScheduler: Sendable {
 
     /// The ID of the latest incoming hand-off for which the source's final updates have arrived.
     var delivered: UInt64 = 0
+    /// The epoch of the latest restamping that this node's shards have completed.
+    var restampedEpoch: UInt64 = 0
     /// The last plan and its inputs, cached because planning is slow.
     private var plan: (for: Basis, needed: Rebalancing)?
     /// The maximum share of the ring that the next hand-off moves.

@@ -5,7 +5,8 @@
 // successors on the ring. The plan then moves as little as possible to bring every member near its
 // fair share. So a new member gets its share, and nothing moves between the other members. Ranges
 // are weighted by their item counts, and are never split by a move. If the cluster follows its
-// clients, each arc goes to its home, and only the arcs without one are balanced.
+// clients, each arc goes to its home, and only the arcs without one are balanced. Before all that,
+// a member that was lost and is back gets its own arcs, because it still has their items.
 
 public import Placement
 public import Primitives
@@ -44,6 +45,8 @@ public struct Rebalancing: Equatable, Sendable {
     /// The transfers, most urgent first; empty if the cluster is balanced.
     public let transfers: [Transfer]
     private let handOffs: [HandOff]
+    /// The members that may still have their items, whose arcs go back in as few steps as possible.
+    private let returning: [NodeID]
     /// The reason for transfers that drain no member.
     private let reason: HandOffReason
 
@@ -58,6 +61,7 @@ public struct Rebalancing: Equatable, Sendable {
         counts: [RangeCount] = []
     ) {
         handOffs = topology.handOffs
+        returning = topology.previousOwners.map(\.id)
         reason = topology.placement.followsClients ? .clients : .balance
         let draining = topology.members.filter {
             operatorOverrides.isDraining($0.id, bootID: $0.bootID)
@@ -127,7 +131,8 @@ public struct Rebalancing: Equatable, Sendable {
         }
         return next.map { transfer in
             .beginHandOff(
-                Self.first(part, of: transfer), from: transfer.from, to: transfer.to,
+                Self.first(returning.contains(transfer.to) ? 1 : part, of: transfer),
+                from: transfer.from, to: transfer.to,
                 transfer.isDrain ? .drain : reason)
         }
     }
@@ -153,6 +158,14 @@ public struct Rebalancing: Equatable, Sendable {
         var members = topology.members
         for index in members.indices where draining.contains(members[index].id) {
             members[index].weight = 0
+        }
+        // Ranges move only whole, and a crossing moves its cells in its own order.
+        if !topology.previousOwners.isEmpty, !topology.placement.hasRanges,
+            topology.crossing == nil,
+            let moves = (try? OverridePlan(returning: topology, members: members))?.moves,
+            moves.contains(where: { !draining.contains($0.from) })
+        {
+            return (moves, OverridePlan.wholeRing)
         }
         // Planning fails if every owner is draining, in which case nothing moves.
         guard !topology.placement.followsClients else {

@@ -204,8 +204,8 @@ extension ControlThread {
         json.add("weight_in_force", optional: place?.weight)
         json.add("set_weight", optional: operatorOverrides.weight(of: known.id))
         json.add("draining", operatorOverrides.isDraining(known.id, bootID: known.bootID))
-        let trial = known.trialUntil.map { now.duration(to: $0).components.seconds } ?? 0
-        json.add("trial_s", Int(max(0, trial)))
+        let quarantine = instance.remainingQuarantine(of: known, at: now) + .milliseconds(999)
+        json.add("trial_s", known.status.isLive ? Int(quarantine.components.seconds) : 0)
         if facts.isNear { json.add("near", true) }
         return json
     }

@@ -21,7 +21,8 @@ package struct MembersAnswer: ClusterAnswer {
             }
             if draining { notes.append(weightInForce == 0 ? "drained" : "being drained") }
             if let trialS, trialS > 0, !inRing {
-                notes.append("on probation after a failure: gets its keys back in \(trialS) s")
+                notes.append(
+                    "in quarantine after repeated failures: gets its keys back in \(trialS) s")
             }
             if let setWeight {
                 notes.append("weight set to \(setWeight) by `kiln weight` (originally \(weight))")

@@ -170,10 +170,8 @@ extension WholeCluster {
         var text = " \(nodes[leader].name) leads"
         if let known = control.swim.member(node.id) {
             text += ", sees it \(known.status) with boot ID \(known.bootID)"
-            if let trial = known.trialUntil {
-                let left = trial.nanoseconds - clock(of: leader).nanoseconds
-                text += " on trial for \(left / 1_000_000) ms"
-            }
+            let left = control.remainingQuarantine(of: known, at: clock(of: leader))
+            if left > .zero { text += " in quarantine for \(left)" }
         }
         if let follower = control.raft.followers.first(where: { $0.id == node.id }) {
             text +=

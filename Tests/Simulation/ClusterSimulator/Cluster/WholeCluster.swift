@@ -153,8 +153,6 @@ struct WholeCluster {
         _ draw: inout SeededGenerator
     ) -> ControlPlaneInstance.Settings {
         var settings = ControlPlaneInstance.Settings()
-        settings.swim.trialSeconds = 1
-        settings.swim.trialLimitSeconds = 2
         settings.swim.freezeSeconds = 5
         settings.swim.joinLimitMilliseconds = 2_000
         settings.swim.pushPullSeconds = Int(draw.within(3...30))

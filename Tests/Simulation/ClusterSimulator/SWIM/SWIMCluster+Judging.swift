@@ -109,11 +109,6 @@ extension SWIMCluster {
                 "who finds nobody accuses nobody", "\(nodes[index].id) holds \(member)")
         }
         note(member, before, target)
-        let isInRing = member.status.isLive && member.trialUntil == nil
-        if isInRing != nodes[index].ring[target] {
-            nodes[index].ring[target] = isInRing
-            if index == 0 || target == 0 && index == 1 { tally.ringChanges[target] += 1 }
-        }
     }
 
     private static func rank(

@@ -19,8 +19,6 @@ struct SWIMCluster {
         var suspicions = 0
         /// The number of times each machine was declared dead.
         var deaths: [Int]
-        /// The number of times each machine entered or left a ring.
-        var ringChanges: [Int]
         /// The incarnations declared dead, counted once however many members agree.
         private var deadClaims: Set<DeadClaim> = []
 
@@ -31,7 +29,6 @@ struct SWIMCluster {
 
         init(count: Int) {
             deaths = Array(repeating: 0, count: count)
-            ringChanges = Array(repeating: 0, count: count)
         }
 
         mutating func noteDeath(_ machine: Int, in incarnation: UInt64) {
@@ -194,7 +191,6 @@ struct SWIMCluster {
         case .memberChanged(let member): try changed(member, seenBy: index)
         case .memberForgotten(let id):
             nodes[index].beliefs[machine(of: id)] = nil
-            nodes[index].ring[machine(of: id)] = false
         case .incarnationRaised(let incarnation):
             world.coverage.add(.refutations)
             nodes[index].stored = max(nodes[index].stored, incarnation)

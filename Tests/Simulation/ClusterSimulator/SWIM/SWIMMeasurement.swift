@@ -157,14 +157,13 @@ extension SWIMMeasurement {
         }
     }
 
-    /// False death declarations about healthy members, and ring changes caused by slow ones.
+    /// False death declarations about healthy members.
     private struct Mistakes {
         private var wronged = 0
         private var verdicts = 0
         private var suspicions = 0
         private var milliseconds: Int64 = 0
         private var memberMilliseconds: Int64 = 0
-        private var mostRingChanges = 0
 
         /// Adds one run's false positives about the first `healthy` members.
         mutating func add(_ cluster: SWIMCluster, healthy: Int, milliseconds: Int64) {
@@ -172,7 +171,6 @@ extension SWIMMeasurement {
             suspicions += tally.suspicions
             wronged += tally.deaths[..<healthy].count { $0 > 0 }
             verdicts += tally.falseVerdicts(amongFirst: healthy)
-            mostRingChanges = max(mostRingChanges, tally.ringChanges[healthy...].max() ?? 0)
             self.milliseconds += milliseconds
             memberMilliseconds += milliseconds * Int64(healthy)
         }
@@ -181,7 +179,6 @@ extension SWIMMeasurement {
             "\(wronged) healthy members declared dead, \(verdicts) times in"
                 + " \(milliseconds / 1_000) s, \(rate(milliseconds)) per hour,"
                 + " \(rate(memberMilliseconds)) per member and hour; \(suspicions) suspicions;"
-                + " a slow member changed a healthy one's ring \(mostRingChanges) times at most"
         }
 
         /// Returns the false death declarations per hour, with two decimals.

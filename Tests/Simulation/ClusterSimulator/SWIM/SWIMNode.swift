@@ -70,8 +70,6 @@ struct SWIMNode {
     var highestClaim: UInt64 = 0
     /// The member's last view of each other member, by machine; nil for unknown members.
     var beliefs: [SWIMInstance.Precedence?]
-    /// True for each other member that it keeps in its ring: live and not on trial.
-    var ring: [Bool]
     /// True if the member is meant to stay down.
     var isGone = false
 
@@ -79,13 +77,11 @@ struct SWIMNode {
         self.id = id
         self.machine = machine
         beliefs = Array(repeating: nil, count: count)
-        ring = Array(repeating: false, count: count)
     }
 
     /// Discards the in-memory state when a process ends.
     mutating func forgetProcess() {
         instance = nil
         beliefs = Array(repeating: nil, count: beliefs.count)
-        ring = Array(repeating: false, count: ring.count)
     }
 }

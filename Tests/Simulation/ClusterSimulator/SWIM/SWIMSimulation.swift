@@ -165,17 +165,16 @@ extension SWIMCluster {
         }
     }
 
-    /// Checks that a flapping member changes the ring at most twice.
+    /// Checks that a member that stops for eight seconds again and again harms no other.
     private mutating func flap(_ index: Int) throws(Finding) {
         world.note("drill: \(nodes[index].id) comes and goes")
         for _ in 0..<7 {
             nodes[index].machine.pausedUntil = world.now + 8_000_000_000
             try run(milliseconds: 8_300)
         }
-        guard tally.ringChanges[index] <= 2 else {
+        guard nodes.indices.allSatisfy({ $0 == index || tally.deaths[$0] == 0 }) else {
             throw Finding(
-                "who comes and goes changes the ring once",
-                "\(nodes[index].id) changed it \(tally.ringChanges[index]) times")
+                "a flapping member kills nobody else", "\(tally.deaths) verdicts, by member")
         }
     }
 }
