@@ -17,6 +17,8 @@ package struct HandedSocket: Equatable, Sendable {
     package var isLocal = false
     /// The UDP socket with the same address, for gossip.
     package var datagram: Int32?
+    /// True if the service manager holds the socket, and owns its file.
+    package var isManaged = false
 
     package init(_ role: Role, descriptor: Int32, name: String, port: Int, isLocal: Bool) {
         (self.role, self.descriptor, self.name) = (role, descriptor, name)
@@ -38,5 +40,6 @@ extension HandedSocket: ProtobufMessage {
         try fields.int(4, &port, limit: 65_535)
         try fields.bool(5, &isLocal)
         try fields.count(6, &datagram)
+        try fields.bool(7, &isManaged)
     }
 }

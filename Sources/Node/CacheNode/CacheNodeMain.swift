@@ -39,7 +39,7 @@ public enum CacheNodeMain {
         var inheritance = Inheritance.take(manager, logger)
         let (listeners, sockets, pages) = try openSockets(
             configuration, hasPages: http != nil, inheritance?.sockets, logger)
-        let files = ownFiles(configuration, logger)
+        let files = ownFiles(configuration, listeners, logger)
         Fallback.add(files)
         defer { for file in files where !Fallback.isPossible { file.remove() } }
         if let user = configuration.user { try become(user, with: files) }
@@ -412,7 +412,7 @@ public enum CacheNodeMain {
     ///
     /// Failing to write the pid file is only a warning, because the cache works without it.
     private static func ownFiles(
-        _ configuration: NodeConfiguration, _ logger: Logger
+        _ configuration: NodeConfiguration, _ listeners: [Listener], _ logger: Logger
     ) -> [OwnFile] {
         // After a restart in place the file is current, and this user may be unable to write it.
         if let path = configuration.pidFile, !holds("\(getpid())\n", path) {
@@ -420,7 +420,8 @@ public enum CacheNodeMain {
                 logger.warning("continuing without a pid file: \(error)")
             }
         }
-        return [configuration.pidFile, configuration.unixSocketPath].compactMap { path in
+        let socket = listeners.first { $0.isUnix && !$0.isManaged }
+        return [configuration.pidFile, socket?.name].compactMap { path in
             path.flatMap { OwnFile($0) }
         }
     }

@@ -2,6 +2,7 @@
 internal import CLinux
 internal import Glibc
 internal import Handover
+internal import NodeMemory
 internal import NodeTransport
 
 extension Listener {
@@ -48,8 +49,15 @@ extension Listener {
     private static func openUnix(
         _ path: String, _ configuration: NodeConfiguration, _ opening: Opening
     ) throws(NodeError) -> Listener {
+        if opening.backlog != nil, let descriptor = ServiceManager.heldSocket(at: path) {
+            var listener = Listener(
+                descriptor: descriptor, name: path, port: 0, isUnix: true, isLocal: true)
+            (listener.spoken, listener.isManaged) = (configuration.clientProtocol, true)
+            return listener
+        }
         if var listener = opening.inherited?.takeUnix(path) {
-            if let backlog = opening.backlog {
+            // A socket unit's socket keeps the unit's backlog and mode.
+            if let backlog = opening.backlog, !listener.isManaged {
                 try listener.listen(backlog: backlog)
                 try setMode(of: path, configuration.unixSocketMask)
             }

@@ -78,7 +78,7 @@ extension NodeShared: ControlledNode {
     }
 
     func beginServing() {
-        for listener in listeners where listener.isUnix {
+        for listener in listeners where listener.isUnix && !listener.isManaged {
             do throws(NodeError) { try listener.listen(backlog: configuration.backlog) } catch {
                 logger.error("\(error)")
                 return askToStop()

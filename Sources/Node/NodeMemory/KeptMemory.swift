@@ -50,6 +50,27 @@ extension ServiceManager {
     /// Removes the memory file from systemd's file descriptor store.
     package func removeMemory() { notify("FDSTOREREMOVE=1\nFDNAME=\(Self.memoryName)") }
 
+    /// Returns the listening socket that a socket unit holds at `path`, if there is one.
+    package static func heldSocket(at path: String) -> Int32? {
+        takeDescriptors(named: "kiln-socket").first { descriptor in
+            var (address, size) = (sockaddr_un(), socklen_t(MemoryLayout<sockaddr_un>.size))
+            let isNamed = withUnsafeMutablePointer(to: &address) { pointer in
+                pointer.withMemoryRebound(to: sockaddr.self, capacity: 1) {
+                    getsockname(descriptor, $0, &size) == 0
+                }
+            }
+            let name = withUnsafeBytes(of: address.sun_path) {
+                String(decoding: $0.prefix { $0 != 0 }, as: UTF8.self)
+            }
+            // Two paths may name the same file, as /run and /var/run do.
+            var (held, wanted) = (stat(), stat())
+            return isNamed && address.sun_family == AF_UNIX && stat(name, &held) == 0
+                && stat(path, &wanted) == 0
+                && (held.st_dev, held.st_ino) == (wanted.st_dev, wanted.st_ino)
+                && fcntl(descriptor, F_SETFL, fcntl(descriptor, F_GETFL) | O_NONBLOCK) == 0
+        }
+    }
+
     /// Returns the inherited descriptors that have a name.
     static func takeDescriptors(named wanted: String) -> [Int32] {
         guard let receiver = number("LISTEN_PID"), receiver == getpid(),

@@ -46,7 +46,10 @@ struct Acceptor {
 
     /// Starts to accept a near node's clients, now that it can serve them.
     mutating func beginServing() {
-        if shared.configuration.isNear { open(includesUnix: true) }
+        guard shared.configuration.isNear else { return }
+        // Clients may have waited at a socket unit's socket for any time.
+        if !shared.restart.isHeir, shared.listeners.contains(where: \.isManaged) { noteStall() }
+        open(includesUnix: true)
     }
 
     /// Starts to accept TCP clients if a near node has not begun to serve in time.

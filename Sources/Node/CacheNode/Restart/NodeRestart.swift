@@ -189,9 +189,11 @@ extension [HandedSocket] {
     init(clients: [Listener], peers: PeerSockets?, pages: HTTPSockets?) {
         func handed(_ role: HandedSocket.Role, _ listeners: [Listener]) -> [HandedSocket] {
             listeners.map {
-                HandedSocket(
+                var socket = HandedSocket(
                     role, descriptor: $0.descriptor, name: $0.name, port: $0.port,
                     isLocal: $0.isLocal)
+                socket.isManaged = $0.isManaged
+                return socket
             }
         }
         var peerSockets = handed(.peer, peers?.listeners ?? [])

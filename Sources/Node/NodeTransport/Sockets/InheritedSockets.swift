@@ -46,9 +46,11 @@ package final class InheritedSockets {
     private func take(where isMeant: (HandedSocket) -> Bool) -> [Listener] {
         defer { unused.removeAll(where: isMeant) }
         return unused.filter(isMeant).map {
-            Listener(
+            var listener = Listener(
                 descriptor: isRehearsal ? -1 : $0.descriptor, name: $0.name, port: $0.port,
                 isUnix: $0.isUnix, isLocal: $0.isLocal)
+            listener.isManaged = $0.isManaged
+            return listener
         }
     }
 

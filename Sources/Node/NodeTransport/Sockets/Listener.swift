@@ -45,6 +45,8 @@ package struct Listener: Sendable {
     package let isLocal: Bool
     /// True if connections use TLS.
     package var usesTLS = false
+    /// True if the service manager holds the socket, which then outlives the process.
+    package var isManaged = false
     /// The client certificate policy, or nil for the node's default.
     package var clientCheck: TLSSettings.ClientCheck?
     /// The protocol that clients must use.
