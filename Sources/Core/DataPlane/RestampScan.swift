@@ -58,6 +58,7 @@ public struct RestampScan {
             attributes.clientCAS = attributes.cas
         }
         attributes.version = shard.mint()
+        shard.versions.times.removeAll()
         do {
             try shard.store.setAttributes(item, key, hash: hash, to: attributes, at: now)
         } catch {

@@ -127,7 +127,7 @@ extension ShardInstance {
         let isAhead = version >= Version(epoch: epoch, counter: Version.counterLimit)
         guard isAhead || store.isFlushed(key, version) else {
             if version > Version(epoch: epoch, counter: counter) {
-                counter = version.value & (1 << Version.counterBits - 1)
+                versions.counter = version.value & (1 << Version.counterBits - 1)
             }
             return attributes
         }

@@ -120,6 +120,7 @@ extension ShardInstance {
         // Cancel pending purges of the incoming arcs, which would remove the received items.
         cleanings.removeAll { $0.arcs.overlaps(arcs) }
         forgetCopies(in: arcs)
+        versions.times.removeAll()
         sink = HandOffSink(id, arcs, minVersion: minVersion)
     }
 

@@ -14,7 +14,7 @@ extension ShardInstance {
             return .miss
         }
         let old = store.attributes(of: item)
-        guard !meta.has("C") || meta.compareCAS == old.cas else {
+        guard !meta.has("C") || meta.compareCAS == old.cas, !isSpared(old, by: meta, now) else {
             counters.deleteMisses &+= 1
             Self.answer(ReplyText.metaExists, command, line, key, &reply)
             return CommandResult(.exists)
@@ -33,6 +33,22 @@ extension ShardInstance {
         if !meta.has("I") { counters.deleteHits &+= 1 }
         if !meta.isQuiet { Self.answer(ReplyText.metaHeader, command, line, key, &reply) }
         return CommandResult(.hit)
+    }
+
+    /// Returns true if the flags of an owed delete exempt an item.
+    private mutating func isSpared(_ item: ItemAttributes, by meta: MetaArguments, _ now: Moment)
+        -> Bool
+    {
+        if let exptime = meta.sparedExptime, item.expiry <= Expiry(exptime: exptime, at: now.clocks)
+        {
+            return true
+        }
+        guard let age = meta.sparedAge,
+            let latest = versions.times.latestVersion(before: now.instant.advanced(by: .zero - age))
+        else { return false }
+        // A newer item can be an older one that was appended to or incremented, unless none is
+        // valid.
+        return item.version > latest && (!meta.isAwaited || latest <= now.notBefore)
     }
 
     /// Returns the item to delete, or counts a miss and returns nil.

@@ -100,6 +100,7 @@ extension ShardInstance {
         _ command: Command, _ line: RawSpan, _ key: RawSpan, _ hash: KeyHash, _ now: Moment,
         _ reply: inout ReplyBuffer
     ) -> CommandResult {
+        noteWrite(at: now)
         var subject = MetaGetSubject(item: nil, attributes: ItemAttributes(version: mint()))
         subject.attributes.clientCAS = command.meta.newCAS
         subject.attributes.state = .stub

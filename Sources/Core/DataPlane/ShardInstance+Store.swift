@@ -118,6 +118,7 @@ extension ShardInstance {
     mutating func decide(
         _ rule: StoreRule, _ key: RawSpan, _ hash: KeyHash, _ now: Moment
     ) -> StoreDecision {
+        noteWrite(at: now)
         if let token = rule.fence, !admits(token, key, hash, now) { return .refuse(.exists) }
         // A plain set is unconditional, so look up the old item only if a `watch` client needs it.
         if rule.mode == .set && watching.isEmpty { return put(rule) }

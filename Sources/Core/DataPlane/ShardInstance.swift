@@ -93,11 +93,14 @@ public struct ShardInstance: ~Copyable {
     /// True if writes with an outdated fencing token are rejected; only tests turn this off.
     public var checksFences = true
 
+    /// The versions that the shard issues.
+    var versions: IssuedVersions
+
     /// The current ownership epoch, which forms the high bits of each new item version.
-    public private(set) var epoch: UInt64
+    public var epoch: UInt64 { versions.epoch }
 
     /// The counter part of the last version issued.
-    public internal(set) var counter: UInt64
+    public var counter: UInt64 { versions.counter }
 
     /// A buffer for formatting the results of the arithmetic commands.
     var scratch = ByteWriter(capacity: 64)
@@ -113,9 +116,8 @@ public struct ShardInstance: ~Copyable {
         isHandingOff = store.isReopening
         flushes = LearntFlushes(upTo: store.lastingFlush)
         self.store = store
-        self.epoch = epoch
         self.index = index
-        self.counter = counter
+        versions = IssuedVersions(epoch: epoch, counter: counter)
     }
 
     /// True once the version counter is nearly exhausted, so that ``adopt(epoch:)`` must be called.
@@ -129,15 +131,14 @@ public struct ShardInstance: ~Copyable {
     /// - Precondition: `epoch` is higher than the current epoch.
     public mutating func adopt(epoch: UInt64, counter: UInt64 = 0) {
         precondition(epoch > self.epoch, "new epoch \(epoch) must be higher than \(self.epoch)")
-        self.epoch = epoch
-        self.counter = counter
+        (versions.epoch, versions.counter) = (epoch, counter)
     }
 
     /// Returns a new version that is higher than all previous ones.
     @inline(__always)
     mutating func mint() -> Version {
-        counter &+= 1
-        return Version(epoch: epoch, counter: counter)
+        versions.counter &+= 1
+        return versions.latest
     }
 
     /// Executes a command on one key and appends its reply, if any.

@@ -161,6 +161,15 @@ public struct MetaArguments: Equatable, Sendable {
     @inlinable
     public var ignoresStubs: Bool { has("B") }
 
+    /// `Y`, with another node's owed delete: an item that was written within this time is spared.
+    public var sparedAge: Duration? { has("Y") ? .milliseconds(waitMilliseconds) : nil }
+
+    /// `W`, with `Y`: a client waits for the delete, so that nothing of an older item may remain.
+    public var isAwaited: Bool { has("W") }
+
+    /// `Z`, with another node's owed delete: an item that expires no later than this is spared.
+    public var sparedExptime: Int64? { has("Z") ? recacheTime : nil }
+
     /// True if the flag `q` was given, which suppresses routine replies such as a read's miss or a
     /// write's success.
     @inlinable

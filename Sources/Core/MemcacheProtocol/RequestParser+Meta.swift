@@ -145,7 +145,7 @@ struct MetaFlagReader {
     /// True if `G`, Kiln's fencing token flag for `ms`, is allowed.
     private let takesFence: Bool
 
-    /// True if the line comes from another node and may therefore use the internal flag `B`.
+    /// True if the line comes from another node and may use the flags `B`, `W`, `Y` and `Z`.
     private let isOfNode: Bool
 
     /// Creates a reader for a command on `key`; the key is needed to validate the flag `b`.
@@ -239,7 +239,10 @@ struct MetaFlagReader {
         case UInt8(ascii: "C"), UInt8(ascii: "E"), UInt8(ascii: "D"), UInt8(ascii: "J"):
             takeNumber(letter, argument, base)
         case UInt8(ascii: "G") where takesFence: takeNumber(letter, argument, base)
-        case UInt8(ascii: "B") where isOfNode: break
+        case UInt8(ascii: "B") where isOfNode, UInt8(ascii: "W") where isOfNode: break
+        // An owed delete has neither `P` nor `R`, so its flags use their fields.
+        case UInt8(ascii: "Y") where isOfNode: takeHint(UInt8(ascii: "P"), argument, base)
+        case UInt8(ascii: "Z") where isOfNode: takeTime(letter, argument, base)
         case UInt8(ascii: "F"):
             if let value = DecimalNumber.narrow(base, argument) {
                 clientFlags = value

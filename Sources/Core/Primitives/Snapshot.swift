@@ -3,8 +3,8 @@ internal import CIntrinsics
 
 /// An item's key and value at one moment, and a mark that says whether they are still current.
 ///
-/// The bytes never change. The mark is written once, by ``Snapshots``, so every core keeps the whole
-/// snapshot in its own cache until the item changes.
+/// The bytes never change. The mark is written once, by ``Snapshots``, so every core keeps the
+/// whole snapshot in its own cache until the item changes.
 public final class Snapshot: Sendable {
     /// The bytes and the mark of a snapshot, valid for as long as the snapshot is kept.
     ///

@@ -2,8 +2,8 @@
 
 /// The current snapshots of the items behind one lock, which the caller holds.
 ///
-/// The owner of the list must end an item's snapshot whenever it changes or removes the item, before
-/// it releases the lock. A current snapshot therefore always equals its item.
+/// The owner of the list must end an item's snapshot whenever it changes or removes the item,
+/// before it releases the lock. A current snapshot therefore always equals its item.
 public struct Snapshots: Sendable {
     /// The maximum number of snapshots in one list.
     public static let limit = 256

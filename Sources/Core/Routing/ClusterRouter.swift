@@ -32,8 +32,6 @@ public struct ClusterRouter: ~Copyable {
     /// The requests to other nodes, and the links that carry them.
     @usableFromInline var forwarder: Forwarder
     var line = GatheredLine()
-    /// The buffer for the command line that forwards a single key.
-    var loneKey = RetrievalText()
     @usableFromInline var routed = RoutedCommands()
     var copies: CopyKeeper
     @usableFromInline var loopCopies: LoopCopies
@@ -160,6 +158,7 @@ public struct ClusterRouter: ~Copyable {
         guard let gate, case let lease = host.lease else { return }
         gate.pointee.begin(lease, at: now.instant)
         forwarder.outages.noteLease(isHeld: now.instant < lease.end)
+        outages.returnWait.noteLease(isHeld: now.instant < lease.end, at: now.instant)
         outages.begin(isReopening: lease.isReopening)
     }
 
@@ -178,7 +177,8 @@ public struct ClusterRouter: ~Copyable {
             effects: &forwarder.effects)
     }
 
-    /// Ends an event loop iteration; the caller then checks the active links and sends their output.
+    /// Ends an event loop iteration; the caller then checks the active links and sends their
+    /// output.
     ///
     /// - Parameter hasRoom: False while the loop's clients have too many unread replies.
     public mutating func finishTurn(hasRoom: Bool = true) {
@@ -192,6 +192,7 @@ public struct ClusterRouter: ~Copyable {
         copies.renewLeases(bootID: bootID, &forwarder)
         if forwarder.waits.parked.reasons[.owner] { outages.resend(&forwarder) }
         if outages.waitMilliseconds(forwarder) != nil { outages.step(&forwarder) }
+        if forwarder.outages.hasSlowReplies { forwarder.continueSlowReplies() }
         forwarder.reads.finishTurn(forwarder.links, forwarder.replies.connections, at: now.instant)
         if handOffs.isActive {
             for departure in handOffs.departures {
@@ -261,6 +262,7 @@ public struct ClusterRouter: ~Copyable {
         if areCopied { host.notify(.flushedCopies) }
         guard next.table.epoch != forwarder.epoch else { return }
         forwarder.install(next.table)
+        outages.returnWait.install(next.table.topology, id: forwarder.id, bootID: bootID)
         line.resize(to: next.table.topology.members.count + 1)
         isGathering = false
         gate?.deinitialize(count: 1).deallocate()

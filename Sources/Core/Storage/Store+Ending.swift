@@ -90,9 +90,9 @@ extension Store {
     /// Continues the search for fully expired or flushed segments; true if it freed one.
     private mutating func sweep(at now: Instant) -> Bool {
         for _ in 0..<min(Self.sweepLimit, counts.slots) {
-            let slot = sweepSlot != 0 ? sweepSlot : queues.segment(after: 0)
+            let slot = clearing.sweepSlot != 0 ? clearing.sweepSlot : queues.segment(after: 0)
             guard slot != 0 else { break }
-            sweepSlot = queues.segment(after: slot)
+            clearing.sweepSlot = queues.segment(after: slot)
             if info(slot).pointee.pins == 0 && hasEnded(info(slot).pointee, at: now) {
                 freeEnded(slot)
                 return true
@@ -169,7 +169,9 @@ struct Clearing {
     /// The pause between searches, so that writes to a full store are rejected cheaply.
     static let rest: Duration = .milliseconds(100)
 
-    /// The next segment; 0 for the first.
+    /// The next segment that the sweep for wholly expired segments inspects.
+    var sweepSlot: UInt32 = 0
+    /// The next segment that is searched for expired items; 0 for the first.
     var slot: UInt32 = 0
     var next = Instant(nanoseconds: .min)
 }

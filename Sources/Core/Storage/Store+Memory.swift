@@ -151,10 +151,10 @@ extension Store {
 
     /// Takes a sealed segment out of its queue.
     mutating func dequeue(_ slot: UInt32) {
-        if sweepSlot == slot || clearing.slot == slot {
+        if clearing.sweepSlot == slot || clearing.slot == slot {
             let following = queues.segment(after: slot)
             let next = following == slot ? 0 : following
-            if sweepSlot == slot { sweepSlot = next }
+            if clearing.sweepSlot == slot { clearing.sweepSlot = next }
             if clearing.slot == slot { clearing.slot = next }
         }
         queues.remove(slot)

@@ -62,9 +62,7 @@ public struct Store: ~Copyable {
     var balance = EvictionBalance()
     /// A counter that increases whenever storing an item may have moved other items.
     var moves: UInt64 = 0
-    /// The next segment that the sweep for expired segments inspects.
-    var sweepSlot: UInt32 = 0
-    /// The progress of the search for expired items in live segments.
+    /// The progress of the searches for expired segments and items.
     var clearing = Clearing()
     var compaction = Compaction()
     /// The number of runs and segments that eviction has skipped in a row.

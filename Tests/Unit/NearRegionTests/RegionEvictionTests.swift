@@ -11,7 +11,7 @@ import Testing
     private func use(_ key: String, as hashed: String? = nil, counts: Bool = true) -> [UInt8]? {
         var found: [UInt8]?
         part.part.use(Array(key.utf8).span.bytes, TestRegion.hash(hashed ?? key)) { _, value in
-            found = value.withUnsafeBytes { Array($0) }
+            found = Array(value)
             return counts
         }
         return found

@@ -52,7 +52,9 @@ final class Bench {
 
     static func member(_ number: Int) -> Member {
         let address = NodeAddress(host: "m\(number)", port: 1)
-        return Member(name: "m\(number)", client: address, peer: address)
+        var member = Member(name: "m\(number)", client: address, peer: address)
+        member.protocolVersion = PeerVersions.latest
+        return member
     }
 
     /// Changes the table: the members with these numbers are left.
@@ -206,8 +208,12 @@ final class Bench {
 
     /// The replies that a client has got since the test asked last.
     func take(_ connection: ConnectionNumber) -> String {
+        String(decoding: takeBytes(connection), as: UTF8.self)
+    }
+
+    func takeBytes(_ connection: ConnectionNumber) -> [UInt8] {
         settle()
-        return String(decoding: replies.removeValue(forKey: connection) ?? [], as: UTF8.self)
+        return replies.removeValue(forKey: connection) ?? []
     }
 
     // MARK: Members

@@ -60,6 +60,13 @@ import Testing
         }
     }
 
+    /// Returns an owed delete's line without its age, and the age in milliseconds.
+    private func parts(_ request: Bench.Request) -> (line: String, age: Int) {
+        let words = request.text.dropLast().split(separator: " ")
+        let age = words.first { $0.first == "Y" }.flatMap { Int($0.dropFirst()) }
+        return (words.filter { $0.first != "Y" }.joined(separator: " "), age ?? 0)
+    }
+
     /// Loses the owner, and has a set answered early.
     private func refuseSet() {
         bench.close(1)
@@ -107,7 +114,7 @@ import Testing
         #expect(place() == .unsettled && place(isPeer: true) == .moved)
         bench.open(1)
         let delete = try next(1)
-        #expect(delete.text == "md \(key)\r\n")
+        #expect(parts(delete).line == "md \(key)")
         bench.forward(set, of: client, to: 0)
         reply(1, delete, "HD\r\n")
         #expect(try next(1).text == set)
@@ -126,31 +133,52 @@ import Testing
         #expect(pass(100, awake: [1]).isEmpty && bench.host.outages.count == 0)
     }
 
-    @Test func aNewOwnersItemIsSparedOnlyIfItMustBeNewer() throws {
+    @Test func anOwedDeleteSparesWhatWasWrittenAfterItsAnswer() throws {
         refuseSet()
-        try bench.install(members: [0, 2])
-        let sparing = try next(2)
-        #expect(sparing.text == "md \(key) C0\r\n")
-        // An owner with a newer table may have been handed the old value.
-        reply(2, sparing, "EX\r\n", ahead: 1)
-        reply(2, try next(2), "EX\r\n")
-        bench.turn()
-        #expect(bench.host.outages.count == 0)
+        pass(2_000)
+        bench.open(1)
+        #expect((1_900...2_000).contains(parts(try next(1)).age))
     }
 
-    @Test func anOwnerThatMayHaveHadTheKeyAllAlongDeletesIt() throws {
+    @Test func anOwnerOfThePreviousReleaseGetsNoNewFlags() throws {
+        var members = bench.table.topology.members
+        for index in members.indices { members[index].protocolVersion = PeerVersions.oldest }
+        try bench.install(bench.table.topology.changing(members: members))
         bench.close(1)
-        bench.forward(set, of: client, to: 1)
-        pass(420, awake: [])
-        try bench.install(members: [0, 2])
-        #expect(try next(2).text == "md \(key)\r\n")
+        bench.forward("touch \(key) 60\r\n", of: client, to: 1)
+        pass(1_000)
+        bench.open(1)
+        #expect(try next(1).text == "md \(key)\r\n")
+    }
+
+    @Test(arguments: [
+        (["touch KEY 60", "gat 60 KEY"], [" Z60"]), (["mg KEY T5"], [" Z5"]),
+        (["cas KEY 0 0 1 7\r\nx", "ms KEY 1 C8\r\nx", "touch KEY 9"], [" C7", " C8", " Z9"]),
+        (["ms KEY 1 C8 I\r\nx"], [""]), (["touch KEY 60", "incr KEY 1"], [""]),
+        ((1...5).map { "touch KEY \($0)" }, [""]),
+    ])
+    func anOwedDeleteRemovesOnlyWhatItsWritesWouldHaveChanged(writes: [String], flags: [String])
+        throws
+    {
+        bench.close(1)
+        for write in writes {
+            bench.forward(write.replacing("KEY", with: key) + "\r\n", of: client, to: 1)
+            pass(420)
+        }
+        bench.open(1)
+        for flag in flags {
+            let request = try next(1)
+            #expect(parts(request).line == "md \(key)\(flag)" && bench.host.outages.count == 1)
+            reply(1, request, "EX\r\n")
+        }
+        bench.turn()
+        #expect(bench.host.outages.count == 0)
     }
 
     @Test func aDeleteWaitsForItsOwnerAndGetsAFullTimeout() throws {
         bench.close(1)
         bench.forward("delete \(key)\r\n", of: client, to: 1)
-        pass(3_000)
-        #expect(bench.take(client) == "")
+        pass(700)
         bench.open(1)
         let request = try next(1)
         pass(800, awake: [1])
@@ -158,16 +186,20 @@ import Testing
         #expect(bench.take(client) == "DELETED\r\n")
     }
 
-    @Test func aDeleteThatWaitedSparesWhatOthersStoredAtTheNewOwner() throws {
+    @Test func aDeleteThatWaitsLongBeginsItsReplyAndEndsItOnceTheKeyIsGone() throws {
         bench.close(1)
         bench.forward("delete \(key)\r\n", of: client, to: 1)
-        pass(2_000)
+        pass(780)
+        #expect(bench.take(client) == "")
+        pass(60)
+        #expect(bench.take(client) == "N")
+        pass(3_800)
         try bench.install(members: [0, 2])
-        let request = try #require(pass(100)[2]?.first)
-        #expect(request.text == "md \(key) C0\r\n" && bench.take(client) == "")
-        reply(2, request, "EX\r\n")
+        let request = try next(2)
+        #expect(parts(request).line == "md \(key) W" && bench.take(client) == "OT_FOUN")
+        reply(2, request, "HD\r\n")
         bench.turn()
-        #expect(bench.take(client) == "NOT_FOUND\r\n")
+        #expect(bench.take(client) == "D\r\n")
     }
 
     /// Has a pipelined set stored at a new, empty owner, while `command` waits behind it.
@@ -175,8 +207,6 @@ import Testing
         bench.close(1)
         bench.forward(set, of: client, to: 1)
         bench.forward(command, of: client, to: 1)
-        // Any other client's waiting delete would have the next owner's epoch sighted, too.
-        bench.router.forwarder.outages.sightingWanted = bench.now
         pass(200)
         try bench.install(members: [0, 2])
         let request = try next(2)
@@ -201,7 +231,7 @@ import Testing
         } else {
             bench.refuse(2, try next(2), .withheld)
         }
-        #expect(try next(2).text == "md \(key)\r\n")
+        #expect(parts(try next(2)).age < 60)
         #expect(isReset || bench.take(client) == "STORED\r\nNOT_STORED\r\n")
     }
 
@@ -212,7 +242,7 @@ import Testing
         pass(100)
         if isReset { _ = bench.router.disconnect(client) } else { _ = hangUp() }
         bench.open(1)
-        #expect(try next(1).text == "md \(key)\r\n")
+        #expect(parts(try next(1)).line == "md \(key)")
     }
 
     private func hangUp(afterStall: Bool = false) -> Bool {
@@ -295,7 +325,7 @@ import Testing
 
     @Test(arguments: [
         ("set KEY 0 0 1\r\nx", "STORED"), ("add KEY 0 0 1\r\nx", "NOT_STORED"),
-        ("delete KEY", "NOT_FOUND"), ("incr KEY 1", "SERVER_ERROR outcome unknown"),
+        ("delete KEY", "NOT_FOUND"),
     ])
     func aWriteToALostOwnerIsAnsweredAfterTheDelete(command: String, answer: String) throws {
         let words = command.split(separator: " ").map { $0 == "KEY" ? key : String($0) }
@@ -304,14 +334,28 @@ import Testing
         pass(2_000)
         try bench.install(members: [0, 2])
         let request = try next(2)
-        #expect(request.text == "md \(key) C0\r\n" && bench.take(client) == "")
+        let beginning = bench.take(client)
+        #expect(
+            beginning.count == (words[0] == "add" ? 0 : 4)
+                && (1_000..<1_060).contains(parts(request).age + 30))
         reply(2, request, "NF\r\n")
         bench.turn()
-        #expect(bench.take(client) == answer + "\r\n")
+        #expect(beginning + bench.take(client) == answer + "\r\n")
     }
 
-    @Test(arguments: [("set", ""), ("add", " C0")])
-    func theOutcomeStaysUnknownIfTheOwnerComesBack(verb: String, flag: String) throws {
+    @Test func aLostWriteWithoutALateAnswerFailsAtOnce() {
+        bench.forward("incr \(key) 1\r\n", of: client, to: 1)
+        bench.close(1)
+        bench.turn()
+        #expect(
+            bench.take(client) == "SERVER_ERROR outcome unknown\r\n"
+                && bench.host.outages.count == 1)
+    }
+
+    @Test(arguments: [("set", "", "STORED"), ("add", " C0", "SERVER_ERROR outcome unknown")])
+    func onlyTheOutcomeOfAnAddStaysUnknownIfTheOwnerComesBack(
+        verb: String, flag: String, answer: String
+    ) throws {
         bench.forward("\(verb) \(key) 0 0 1\r\nx\r\n", of: client, to: 1)
         _ = try next(1)
         bench.close(1)
@@ -319,8 +363,61 @@ import Testing
         let request = try next(1)
         #expect(request.text == "md \(key)\(flag)\r\n")
         reply(1, request, "HD\r\n")
+        pass(1_000, awake: [1])
+        #expect(bench.take(client) == answer + "\r\n")
+    }
+
+    // MARK: Slow replies
+
+    @Test(arguments: [
+        ("set KEY 0 0 1\r\nx", "STORED", "STORED"), ("delete KEY", "DELETED", "NOT_FOUND"),
+    ])
+    func anOwnerThatWakesCompletesTheReply(command: String, owners: String, clients: String) throws
+    {
+        bench.forward(command.replacing("KEY", with: key) + "\r\n", of: client, to: 1)
+        pass(900)
+        let beginning = bench.take(client)
+        reply(1, try #require(bench.requests(1).first), owners + "\r\n")
+        #expect(!beginning.isEmpty && beginning + bench.take(client) == clients + "\r\n")
+    }
+
+    @Test func aSetThatIsRefusedAfterItsReplyHasBegunGetsTheLateAnswer() throws {
+        bench.forward(set, of: client, to: 1)
+        pass(950)
+        let request = try #require(bench.requests(1).first)
+        bench.refuse(1, Bench.Request(identifier: request.identifier, text: ""), .expired)
+        let delete = try next(1)
+        #expect(bench.take(client) == "ST")
+        reply(1, delete, "HD\r\n")
         bench.turn()
-        #expect(bench.take(client) == "SERVER_ERROR outcome unknown\r\n")
+        #expect(bench.take(client) == "ORED\r\n")
+    }
+
+    @Test(arguments: [BinaryOpcode.set, .delete])
+    func aBinaryReplyBeginsWithTheBytesBeforeItsStatus(opcode: BinaryOpcode) throws {
+        var handle = bench.handle(client)
+        _ = bench.withRequest(opcode, key, extras: opcode == .set ? 8 : 0) {
+            bench.router.dispatch(
+                $0, .member(bench.place(1), isToHolder: false), of: &handle, in: bench.host,
+                reply: &bench.reply)
+        }
+        bench.close(1)
+        pass(4_000)
+        #expect(bench.takeBytes(client) == [0x81, opcode.rawValue, 0, 0, 0, 0])
+        try bench.install(members: [0, 2])
+        reply(2, try next(2), "NF\r\n")
+        bench.turn()
+        #expect(
+            bench.takeBytes(client).prefix(2) == [0, opcode == .set ? 0 : 1] && bench.closed.isEmpty
+        )
+    }
+
+    @Test func noReplyBeginsEarlyWithoutSoftAnswers() throws {
+        let bench = try Bench()
+        let client = bench.connect()
+        bench.forward(set, of: client, to: 1)
+        for _ in 0..<95 { bench.pass(milliseconds: 10) }
+        #expect(bench.take(client) == "")
     }
 
     // MARK: Silence
@@ -373,8 +470,8 @@ import Testing
             pass(900)
         }
         let unreachable = "SERVER_ERROR owner unreachable\r\n"
-        #expect(bench.take(deleter) == unreachable)
-        #expect(bench.take(writer) == "SERVER_ERROR outcome unknown\r\n")
+        #expect(bench.take(deleter) == "NOT_FOUN" && bench.take(writer) == "STORE")
+        #expect(bench.closed == [deleter, writer])
         #expect(bench.take(client).hasSuffix(unreachable))
     }
 

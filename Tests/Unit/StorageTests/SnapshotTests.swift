@@ -5,7 +5,7 @@ import Testing
 
 /// Tests that a store ends an item's snapshot whenever the item changes or leaves.
 struct SnapshotTests {
-    private typealias Taken = (key: Int, snapshot: Snapshot, attributes: ItemAttributes)
+    private typealias Taken = (key: Int, snapshot: Primitives.Snapshot, attributes: ItemAttributes)
 
     static let plans = [
         ModelPlan(
@@ -18,7 +18,7 @@ struct SnapshotTests {
 
     private func snapshot(
         of key: [UInt8], in run: inout ModelRun, _ budget: SnapshotBudget
-    ) -> Snapshot? {
+    ) -> Primitives.Snapshot? {
         guard let item = run.store.item(key, at: run.clock.now) else { return nil }
         return run.store.snapshot(of: item, hash: KeyHash(of: key.span.bytes), budget)
     }
@@ -54,7 +54,7 @@ struct SnapshotTests {
         var run = ModelRun(
             ModelPlan(name: "", operations: 0, keys: 3000, limitBytes: 256 << 10), seed: 7)
         let (budget, value) = (SnapshotBudget(), [UInt8](repeating: 1, count: 1000))
-        var held: Snapshot?
+        var held: Primitives.Snapshot?
         for key in run.keys {
             try run.store.set(key, value, ItemAttributes(version: run.version()), at: run.clock.now)
             held = held ?? snapshot(of: key, in: &run, budget)

@@ -104,7 +104,9 @@ extension ClusterRouter {
         if case .retrieval(let verb, let exptime, isPart: false) = command.form {
             var sent = PeerCommand(verb, command.hash, ForwardFailure(verb, isPart: false))
             sent.isToHolder = isToHolder
-            let text = line ?? loneKey.line(of: command.key, command.hash, verb, exptime: exptime)
+            let text =
+                line
+                ?? self.line.loneKey.line(of: command.key, command.hash, verb, exptime: exptime)
             forward(sent, text, to: member, of: queue, behind: &reply)
         } else {
             forward(command, to: member, isToHolder: isToHolder, of: queue, behind: &reply)

@@ -40,6 +40,7 @@ extension ClusterRouter {
         _ place: KeyPlace, isAlone: Bool, of connection: inout RoutedConnection
     ) -> KeyRoute? {
         if case .paused = place { return nil }
+        if outages.returnWait.isActive, waitsForReturn(key, hash, &connection) { return nil }
         let route = chooseRoute(
             command, key.bytes, hash, place, isAlone: isAlone, of: connection.queue)
         switch route {
@@ -56,6 +57,20 @@ extension ClusterRouter {
             return mayMiss || hasCopy(key, hash, of: connection.queue)
                 || admit(to: owner, isRead: true, &connection) ? route : nil
         }
+    }
+
+    /// Pauses a client briefly and returns true if this node is about to get its key back.
+    @inline(never)
+    private mutating func waitsForReturn(
+        _ key: UnsafeRawBufferPointer, _ hash: KeyHash, _ connection: inout RoutedConnection
+    ) -> Bool {
+        guard let gate, !connection.isPeer,
+            outages.returnWait.holds(
+                key.bytes, hash, ServeGate.verdict(gate, key.bytes, hash), at: now.instant)
+        else { return false }
+        let number = queue(of: &connection)
+        forwarder.pause(number, for: .arcs, on: 0)
+        return true
     }
 
     /// Returns a command's route, without admitting it.

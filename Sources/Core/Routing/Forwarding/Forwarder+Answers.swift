@@ -28,7 +28,7 @@ extension Forwarder {
         else { throw .unasked }
         guard let request = open.pointee.takeAnswered(by: frame, heardAt: heardAt) else {
             if frame.identifier == LinkWatch.probeNumber {
-                open.pointee.watch.endProbe(epoch: frame.epoch)
+                open.pointee.watch.endProbe()
             }
             return nil
         }

@@ -76,7 +76,7 @@ public struct Forwarder: ~Copyable {
             links[number]?.pointee.isRetiring = true
             forgetIfRetired(number)
         }
-        outages.install(table, after: epoch, at: now)
+        outages.install(table)
         self.table = table
         epoch = table.epoch
         for queue in replies.connections.queues where queue.pointee.waitingCount > 0 {

@@ -66,6 +66,8 @@ struct RetrievalText: ~Copyable {
 /// The remote keys of one multi-key retrieval, grouped by their owner's index in the routing table.
 struct GatheredLine: ~Copyable {
     private var texts = UnsafeMutableBufferPointer<RetrievalText>.allocate(capacity: 0)
+    /// The buffer for the command line of a retrieval that has only one key.
+    var loneKey = RetrievalText()
     /// The connection that sent the command, or nil if no keys are gathered.
     private(set) var connection: ConnectionNumber?
     /// True for `gat` and `gats`, which modify the items they read.

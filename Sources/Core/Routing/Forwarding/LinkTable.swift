@@ -18,8 +18,6 @@ public struct LinkTable: ~Copyable {
     @usableFromInline private(set) var active: [Int] = []
     /// The time at which an idle link has to compare clocks.
     private(set) var nextReview = Waits.never
-    /// The value of ``OutageState/sightingWanted`` that all links have seen.
-    private var sightingWanted = Instant(nanoseconds: .min)
     /// The link to this node itself, for retried requests whose key this node now owns.
     var own: Int?
     /// The number of requests in flight at which a link is backlogged.
@@ -76,12 +74,7 @@ public struct LinkTable: ~Copyable {
     /// Activates all links if their clocks are due, or an outage concerns every link.
     @inline(__always)
     mutating func review(_ outages: borrowing OutageState, at now: Instant) {
-        guard
-            now >= nextReview || sightingWanted != outages.sightingWanted
-                || outages.hasLostLease && outages.isEnabled
-        else { return }
-        sightingWanted = outages.sightingWanted
-        activateAll()
+        if now >= nextReview || outages.hasLostLease && outages.isEnabled { activateAll() }
     }
 
     /// Removes the idle links from ``active``.
@@ -104,8 +97,6 @@ public struct LinkTable: ~Copyable {
 
     /// Describes a link that has work and would not be visited, or returns nil if there is none.
     func brokenInvariant(_ outages: OutageState) -> String? {
-        var outages = outages
-        outages.sightingWanted = sightingWanted
         for case let link? in places {
             let (number, isActive) = (link.pointee.number, link.pointee.isActive)
             guard active.count(where: { $0 == number }) == (isActive ? 1 : 0) else {

@@ -13,8 +13,10 @@ public enum PeerVersions {
     public static let oldestRelease = "0.2.0"
     /// Lets nodes with and without a cluster key work together while the cluster gets its key.
     public static let optionalKeys: UInt16 = 15
+    /// Lets an owed delete spare items by their age or expiry (the flags `W`, `Y` and `Z`).
+    public static let sparingDeletes: UInt16 = 16
     /// The newest version that this release supports.
-    public static let latest = optionalKeys
+    public static let latest = sparingDeletes
 
     /// Negotiates the version to use with the sender of `hello`.
     ///

@@ -106,7 +106,7 @@ extension LoopOutages {
         queue.pointee.hasGivenUp = true
         for value in sent {
             guard let key = forwarder.parser.replacedKey(of: value.line) else { continue }
-            deletes.oweAndSend(key, began: value.began, &forwarder)
+            deletes.oweAndSend(key, since: value.end, &forwarder)
         }
         return true
     }
@@ -114,16 +114,25 @@ extension LoopOutages {
 
 extension Forwarder {
     /// Returns the command lines of a connection's values that are in flight or about to be sent.
-    fileprivate func values(of connection: ConnectionNumber) -> [(line: [UInt8], began: Instant)] {
+    ///
+    /// `end` is the latest time at which a value can be stored.
+    fileprivate func values(of connection: ConnectionNumber) -> [(
+        line: [UInt8], began: Instant, end: Instant
+    )] {
         func isValue(_ request: PendingRequest) -> Bool {
             request.connection == connection && request.verb.hasDataBlock
         }
         var found = waits.parked.all.filter { $0.link != nil && isValue($0.request) }
-            .map { ($0.text, $0.request.beganAt) }
+            .map {
+                (
+                    $0.text, $0.request.beganAt,
+                    $0.end.advanced(by: .nanoseconds(PendingRequest.timeoutNanoseconds))
+                )
+            }
         for case let link? in links.places {
             link.pointee.state.open?.pointee.forEach {
                 guard isValue($0) && $0.line >= 0 else { return }
-                found.append((link.pointee.lines[$0.line], $0.beganAt))
+                found.append((link.pointee.lines[$0.line], $0.beganAt, $0.deadline))
             }
         }
         return found

@@ -21,7 +21,7 @@ extension Link {
     ) -> WriteEnd {
         if frame.kind == .reply { outage = nil }
         guard request.line != PendingRequest.owedDelete else {
-            let isDone = frame.kind == .reply && !payload.starts(with: "SERVER_ERROR".utf8)
+            let isDone = frame.kind == .reply && !payload.dropFirst(6).starts(with: "_ERROR".utf8)
             return .owedDelete(epoch: isDone ? frame.epoch : nil)
         }
         // A key that has moved is no sign of an outage, and an overtaken write must fail.
@@ -66,12 +66,13 @@ extension Link {
         {
             outages.isWatching = true
         }
-        if open.pointee.watch.beginProbe(sightingAfter: outages.sightingWanted, at: now) {
+        if open.pointee.watch.beginProbe(at: now) {
             // Epoch 0 keeps the peer from waiting for this node's table.
             PeerFrame(.request, identifier: LinkWatch.probeNumber, epoch: 0)
                 .encode(into: &output.bytes)
         }
         let silence = open.pointee.watch.silence
+        if silence >= Outage.waitNanoseconds { outages.hasSlowReplies = true }
         guard silence >= Outage.waitNanoseconds, !open.pointee.watch.isSilent else {
             if outage?.isIdle(at: now) == true && takesRequests { outage = nil }
             return false

@@ -21,8 +21,6 @@ struct LinkWatch: Sendable {
     var isSilent = false
     /// True if a reply is awaited even without requests, because the link may be dead.
     var isDoubted = false
-    /// The routing tables that the peer had when it answered probes.
-    private(set) var sightings = EpochSightings()
     private var lastCheck: Instant?
     private var lastProbe = Instant(nanoseconds: .min / 2)
     private var isProbing = false
@@ -40,24 +38,17 @@ struct LinkWatch: Sendable {
     }
 
     /// Returns true if the caller must send a probe now.
-    ///
-    /// `wanted` is the time from which a sighting of the peer's epoch is needed.
-    mutating func beginProbe(sightingAfter wanted: Instant, at now: Instant) -> Bool {
-        guard silence >= Self.probeNanoseconds || lastProbe < wanted, !isProbing,
+    mutating func beginProbe(at now: Instant) -> Bool {
+        guard silence >= Self.probeNanoseconds, !isProbing,
             now >= lastProbe.advanced(by: .milliseconds(Self.checkMilliseconds))
         else { return false }
         (lastProbe, isProbing) = (now, true)
         return true
     }
 
-    /// Returns true if no reply is awaited, and no probe has to be sent for a sighting.
-    func isIdle(_ sightingWanted: Instant) -> Bool {
-        !isDoubted && lastCheck == nil && lastProbe >= sightingWanted
-    }
+    /// True if no reply is awaited.
+    var isIdle: Bool { !isDoubted && lastCheck == nil }
 
-    /// Records the reply to the probe, which carries the epoch of the peer's table.
-    mutating func endProbe(epoch: UInt64) {
-        if isProbing { sightings.note(epoch, at: lastProbe) }
-        isProbing = false
-    }
+    /// Records the reply to the probe.
+    mutating func endProbe() { isProbing = false }
 }

@@ -2,12 +2,12 @@
 //
 //     not sent ─▶ parked for an owner  ─▶ sent, if an owner appears
 //                                     └─▶ after 400 ms: early answer, and a delete is owed
-//     sent, no reply ─▶ a delete is owed ─▶ done at a new, empty owner: late answer
-//                                       └─▶ done at any other owner: outcome unknown
+//     sent, no reply ──────────────────┬─▶ a delete is owed ─▶ done at an owner: late answer
+//     a delete, not sent after 800 ms ─┘
 //
 // 1. An early answer acknowledges nothing, and its write is never executed.
 // 2. A write that was sent is never sent again, and never gets an early answer.
-// 3. A late answer follows a delete at the key's only owner.
+// 3. A late answer follows a delete at the key's only owner; until then it is a `SlowReply`.
 // 4. While any loop of this node owes a key's delete, reads of it miss and writes to it wait.
 // 5. An owed delete is dropped only when an owner has confirmed it.
 // 6. Until a new process may answer its clients (`ServeLease.isReopening`), rule 4 covers all keys.
@@ -27,6 +27,7 @@ struct LoopOutages {
 
     private let host: any RouterHost
     var deletes: OwedDeletes
+    var returnWait = ReturnWait()
     private let seen = OwedKeys()
     /// True if the node owed any delete, or was reopening, when the event loop last read its clock.
     private var isOwing = false
@@ -66,44 +67,26 @@ struct LoopOutages {
     /// Resends the retries that are due, unless they get a soft answer or must wait for a delete.
     mutating func resend(_ forwarder: inout Forwarder) {
         for retry in forwarder.takeDueRetries() where !intercept(retry, &forwarder) {
-            noteResending(retry.request, &forwarder)
             forwarder.resend(retry)
         }
-    }
-
-    /// Keeps the writes that wait behind `request` from taking its item for a newer one.
-    private func noteResending(_ request: PendingRequest, _ forwarder: inout Forwarder) {
-        guard request.failure.isOfChange,
-            let queue = forwarder.replies.connections.find(request.connection),
-            queue.pointee.waitingCount > 1,
-            forwarder.waits.parked[.owner].contains(where: { $0.request.follows(request) })
-        else { return }
-        let time = forwarder.now.advanced(by: .nanoseconds(1))
-        queue.pointee.writesFollow = time
-        forwarder.outages.sightingWanted = time
-    }
-
-    /// Returns the time after which an item must have been stored to be newer than a write.
-    ///
-    /// This is the write's arrival, unless an earlier write of its client was sent later than that.
-    private func start(of request: PendingRequest, _ forwarder: borrowing Forwarder) -> Instant {
-        let queue = forwarder.replies.connections.find(request.connection)
-        return max(request.beganAt, queue?.pointee.writesFollow ?? forwarder.now)
-    }
-
-    /// Records a write's delete, or returns false if there is no room for it.
-    private mutating func owe(
-        _ answer: SoftAnswer, of request: PendingRequest, _ forwarder: inout Forwarder
-    ) -> Bool {
-        let began = start(of: request, forwarder)
-        return deletes.owe(answer.key, isAdd: answer.isAdd, began: began, &forwarder)
     }
 
     private mutating func intercept(_ retry: ParkedCommand, _ forwarder: inout Forwarder) -> Bool {
         let request = retry.request
         guard request.failure.isOfChange, forwarder.isWanted(retry) else { return false }
         let queue = forwarder.replies.connections.find(request.connection)
-        if retry.isGivenUp || queue?.pointee.hasGivenUp == true {
+        let hasGivenUp = queue?.pointee.hasGivenUp == true
+        // A reply that has begun cannot become an early answer.
+        let isLate =
+            retry.isGivenUp ? queue?.pointee.hasBegun(request.slot) == true : retry.isOverdue
+        if isLate, !hasGivenUp, retry.answer?.late != nil, retry.answer?.isAdd == false,
+            forwarder.waits.parked[.delete].count < WaitReason.owner.limit.count
+        {
+            var write = ParkedCommand(request, [], for: .delete)
+            write.answer = retry.answer
+            return forwarder.park(write)
+        }
+        if retry.isGivenUp || hasGivenUp {
             if let answer = retry.answer {
                 answerEarly(request, answer, &forwarder)
                 return true
@@ -120,20 +103,16 @@ struct LoopOutages {
             }
             return true
         }
-        // A delete that has waited must not remove what other clients have stored at a new owner.
-        guard let answer = retry.answer, answer.early == nil, answer.late != nil,
-            OwedDeletes.isNewer(answer.key, than: start(of: request, forwarder), forwarder)
-        else { return false }
-        var write = ParkedCommand(request, [], for: .delete)
-        write.answer = answer
-        return forwarder.park(write)
+        return false
     }
 
     /// Answers a write that no node has executed.
     private mutating func answerEarly(
         _ request: PendingRequest, _ answer: SoftAnswer, _ forwarder: inout Forwarder
     ) {
-        guard answer.isAdd || owe(answer, of: request, &forwarder), let text = answer.early,
+        guard
+            answer.isAdd || deletes.owe(answer.key, answer.target, since: forwarder.now, forwarder),
+            let text = answer.early,
             host.useOutageLedger({ $0.admitEarlyAnswer() })
         else { return forwarder.fail(request, isKnown: true) }
         reply(to: request, with: text, as: .refused, &forwarder)
@@ -151,10 +130,14 @@ struct LoopOutages {
     mutating func disconnect(_ connection: ConnectionNumber, _ forwarder: inout Forwarder) {
         _ = hangUp(connection, isLate: false, &forwarder)
         let retries = forwarder.waits.parked.take(.owner) { $0.request.connection == connection }
+        // An earlier write of the connection may still be on its way to the owner.
+        let isAlone = forwarder.replies.connections.find(connection)?.pointee.waitingCount == 1
+        let since = forwarder.now.advanced(
+            by: .nanoseconds(isAlone ? 0 : PendingRequest.timeoutNanoseconds))
         for retry in retries {
             guard let answer = retry.answer, !answer.isAdd else { continue }
             // The ledger counts an overflow; there is no client left to tell.
-            _ = owe(answer, of: retry.request, &forwarder)
+            _ = deletes.owe(answer.key, answer.target, since: since, forwarder)
         }
     }
 
@@ -175,14 +158,18 @@ struct LoopOutages {
         -> ParkedCommand?
     {
         guard write.stage == .new else { return write }
-        guard let answer = write.answer, owe(answer, of: write.request, &forwarder),
-            write.request.failure != .silent
+        // A write that was sent can be executed until its deadline.
+        let since = write.sent == nil ? forwarder.now : write.request.deadline
+        guard let answer = write.answer,
+            deletes.owe(answer.key, answer.target, since: since, forwarder),
+            answer.late != nil
         else {
             forwarder.fail(write.request, isKnown: write.sent == nil)
             return nil
         }
         var write = write
         write.stage = .owed
+        forwarder.outages.hasSlowReplies = true
         return write
     }
 
@@ -214,9 +201,9 @@ extension ParkedCommand {
     /// Returns true if, under this ownership, it makes no difference whether the write was
     /// executed.
     fileprivate func isErased(by ownership: OwedDeletes.Ownership) -> Bool {
-        guard let sent else { return ownership.emptySince > 0 }
-        // The same node may have executed an `add` under the newer table, and its item is spared.
-        return ownership.emptySince > sent.epoch
-            && !(answer?.isAdd == true && ownership.owner == sent.owner)
+        guard let sent, answer?.isAdd == true else { return true }
+        // The item of an `add` is spared, so it is gone only if another node has started without
+        // it.
+        return ownership.emptySince > sent.epoch && ownership.owner != sent.owner
     }
 }

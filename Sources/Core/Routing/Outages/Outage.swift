@@ -5,6 +5,8 @@ internal import Primitives
 struct Outage: Equatable, Sendable {
     /// The age up to which writes wait for the owner; MediaWiki's timeout is 500 ms.
     static let waitNanoseconds: Int64 = 400_000_000
+    /// The age up to which deletes wait for the owner; most clients' timeouts are a second or more.
+    static let deleteWaitNanoseconds: Int64 = 800_000_000
     /// The age from which writes get errors; a lost node is replaced in about half this time.
     static let limitNanoseconds: Int64 = 5_000_000_000
     /// The time without writes after which the clock no longer describes what clients have seen.

@@ -11,10 +11,10 @@ struct OutageState {
     ///
     /// `epoch` is that of the owner's table, or nil if the delete is not confirmed.
     var deleteResults: [(number: Int, epoch: UInt64?)] = []
-    /// The time from which the other nodes' epochs must be sighted.
-    var sightingWanted = Instant(nanoseconds: .min)
-    /// The routing tables that this event loop has used.
-    private(set) var ownSightings = EpochSightings()
+    /// True if a write may have waited for long enough to begin a ``SlowReply``.
+    var hasSlowReplies = false
+    /// The time at which the slow replies are next checked.
+    var nextSlowCheck = Instant(nanoseconds: .min)
     /// True if a link has to be checked for silence soon.
     var isWatching = false
     /// True if a link is held for a peer that restarts in place.
@@ -28,11 +28,8 @@ struct OutageState {
     /// The time for which this node has had no serve lease.
     private var leaseless: Outage?
 
-    /// Records a new routing table, which replaces the one of epoch `previous`.
-    mutating func install(_ table: RoutingTable, after previous: UInt64, at now: Instant) {
-        isEnabled = table.topology.ring.answersSoftly
-        ownSightings.note(previous, at: now)
-    }
+    /// Records a new routing table.
+    mutating func install(_ table: RoutingTable) { isEnabled = table.topology.ring.answersSoftly }
 
     /// Returns true for a second after the first write that found no routing table.
     mutating func isStarting(at now: Instant) -> Bool {
@@ -81,11 +78,14 @@ struct OutageState {
             link?.pointee.outage.admitsWrite(isNew: isNew, at: now) != false
         else { return false }
         retry.answer = answer
+        let began = min(request.beganAt, link?.pointee.outage?.began ?? now)
         guard answer.early != nil else {
-            if isNew { sightingWanted = now }
+            hasSlowReplies = true
+            guard answer.late != nil else { return true }
+            let end = began.advanced(by: .nanoseconds(Outage.deleteWaitNanoseconds))
+            (retry.due, retry.isOverdue) = (min(retry.due, end), now >= end)
             return true
         }
-        let began = min(request.beganAt, link?.pointee.outage?.began ?? now)
         let end = began.advanced(by: .nanoseconds(Outage.waitNanoseconds))
         retry.due = min(retry.due, end)
         if now >= end || !isWhole { retry.giveUp(at: now) }

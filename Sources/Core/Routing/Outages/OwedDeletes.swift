@@ -1,9 +1,9 @@
 // Delivers the deletes that soft answers leave behind, to whichever node owns each key next.
 //
-// A delete is sent until an owner confirms it; repeating it can only cause a miss. It spares the
-// key's item if that is certain to be newer than the write that was lost, such as another client's
-// `add` lock at a new owner. A sparing delete is still sent, with a CAS that matches no item. The
-// owner then records the key as changed, so that a returning node does not keep its old item.
+// A delete is sent until an owner confirms it; repeating it can only cause a miss. Its flags make
+// the owner spare an item that the lost write would not have changed, or that was written later,
+// such as another client's `add` lock. The owner records the key as changed in any case, so that a
+// returning node does not keep its old item.
 internal import DataPlane
 internal import MemcacheProtocol
 internal import Placement
@@ -18,19 +18,40 @@ struct OwedDeletes {
         let emptySince: UInt64
     }
 
+    /// The items that a delete is meant to remove.
+    enum Target: Equatable, Sendable {
+        case any
+        /// The item with this CAS unique.
+        case cas(UInt64)
+        /// An item that would expire later than this.
+        case outliving(exptime: Int64)
+        /// No item; the delete only keeps a lost owner's item from coming back.
+        case nothing
+    }
+
     private struct Debt {
-        /// The arrival time of the latest write whose old value must go, or nil if there were only
-        /// `add` commands.
-        var since: Instant?
+        /// The most targets for one key; beyond that, any item is deleted.
+        private static let targetLimit = 4
+
+        /// The targets that are still to be deleted, one after the other.
+        var targets: [Target] = []
+        /// The time after which an item must have been written to be spared.
+        var since = Instant(nanoseconds: .min)
         /// True if the delete in flight does not cover the latest write.
         var isOutdated = false
+
+        mutating func add(_ target: Target, since time: Instant) {
+            (since, isOutdated) = (max(since, time), true)
+            if !targets.contains(target) { targets.append(target) }
+            if targets.contains(.any) || targets.count > Self.targetLimit { targets = [.any] }
+        }
     }
 
     private struct SentDelete {
         let key: [UInt8]
         let ownership: Ownership
-        /// The epoch of the table by which the item is spared, or nil if it is deleted.
-        let sparedIn: UInt64?
+        /// The epoch of the table that ``ownership`` is from.
+        let epoch: UInt64
     }
 
     /// The maximum number of deletes in flight, and of keys examined in one event loop iteration.
@@ -52,15 +73,17 @@ struct OwedDeletes {
 
     /// The deletes that are still owed, sorted by key.
     var all: [InheritedDelete] {
-        debts.map { InheritedDelete(key: $0.key, isAdd: $0.value.since == nil) }
+        debts.map { InheritedDelete(key: $0.key, isAdd: $0.value.targets == [.nothing]) }
             .sorted { $0.key.lexicographicallyPrecedes($1.key) }
     }
     /// The longest time until ``send(_:)`` must be called again.
     var waitMilliseconds: Int64 { pass.isEmpty ? Self.passMilliseconds : 1 }
 
-    /// Records a delete for a write that arrived at `began`, or returns false if there is no room.
+    /// Records a delete that spares items written after `since`; returns false if there is no room.
+    ///
+    /// No earlier write of the same client may be executed after that time.
     mutating func owe(
-        _ key: [UInt8], isAdd: Bool, began: Instant, _ forwarder: inout Forwarder
+        _ key: [UInt8], _ target: Target, since: Instant, _ forwarder: borrowing Forwarder
     ) -> Bool {
         let (hash, now) = (KeyHash(of: key.span.bytes), forwarder.now)
         if debts[key] == nil {
@@ -70,36 +93,20 @@ struct OwedDeletes {
             host.use(hash) { $0.forgetCopy(hash, at: now) }
             host.notify(.copyEnded(hash))
         }
-        var debt = debts[key] ?? Debt()
-        debt.isOutdated = true
-        if !isAdd { debt.since = max(debt.since ?? began, began) }
-        debts[key] = debt
-        forwarder.outages.sightingWanted = max(forwarder.outages.sightingWanted, began)
+        debts[key, default: Debt()].add(target, since: since)
         return true
     }
 
     /// Records a delete, and sends it behind its write even if the owner is silent.
     ///
     /// A stalled owner then executes both together, and no reader sees the value for long.
-    mutating func oweAndSend(_ key: [UInt8], began: Instant, _ forwarder: inout Forwarder) {
+    mutating func oweAndSend(_ key: [UInt8], since: Instant, _ forwarder: inout Forwarder) {
         let isNew = debts[key] == nil
         // The ledger counts an overflow; there is no client left to tell.
-        guard owe(key, isAdd: false, began: began, &forwarder), isNew, sent.count < Self.sentLimit,
+        guard owe(key, .any, since: since, forwarder), isNew, sent.count < Self.sentLimit,
             send(key, evenIfSilent: true, &forwarder)
         else { return }
         nextPass.removeLast()
-    }
-
-    /// Returns true if every item that a key's owner may have was stored after `time`.
-    static func isNewer(_ key: [UInt8], than time: Instant, _ forwarder: borrowing Forwarder)
-        -> Bool
-    {
-        guard let epoch = ownership(of: key, forwarder)?.emptySince, let table = forwarder.table
-        else { return false }
-        let route = table.route(key.span.bytes, KeyHash(of: key.span.bytes))
-        if table.isOwn(route) { return forwarder.outages.ownSightings.reached(epoch, after: time) }
-        let link = forwarder.links.number(at: Int(route.owner)).flatMap { forwarder.links[$0] }
-        return link?.pointee.state.open?.pointee.watch.sightings.reached(epoch, after: time) == true
     }
 
     private static func ownership(of key: [UInt8], _ forwarder: borrowing Forwarder) -> Ownership? {
@@ -131,27 +138,28 @@ struct OwedDeletes {
             let link = forwarder.findLink(toOwnerOf: key.span.bytes).flatMap({ forwarder.links[$0] }
             ),
             link.pointee.takesRequests || evenIfSilent && link.pointee.hold == nil,
-            let open = link.pointee.state.open,
+            let open = link.pointee.state.open, let debt = debts[key],
             let ownership = Self.ownership(of: key, forwarder)
         else { return false }
-        let spares = debts[key]?.since.map { Self.isNewer(key, than: $0, forwarder) } ?? true
         var request = PendingRequest(
             PeerCommand(.metaDelete, KeyHash(of: key.span.bytes), .silent), of: .nobody,
             slot: nextNumber, isUnordered: false, at: forwarder.now)
         request.line = PendingRequest.owedDelete
-        Self.text(key, spares: spares).withUnsafeBytes {
+        Self.text(key, debt, to: ownership.owner, forwarder).withUnsafeBytes {
             forwarder.send(request, $0, over: link, open)
         }
         // The statistic counts only clients' requests.
         forwarder.sentCounts.first -= 1
         debts[key]?.isOutdated = false
         sent[nextNumber] = SentDelete(
-            key: key, ownership: ownership, sparedIn: spares ? forwarder.epoch : nil)
+            key: key, ownership: ownership, epoch: forwarder.epoch)
         nextNumber += 1
         return true
     }
 
-    private static func text(_ key: [UInt8], spares: Bool) -> [UInt8] {
+    private static func text(
+        _ key: [UInt8], _ debt: Debt, to owner: NodeID, _ forwarder: borrowing Forwarder
+    ) -> [UInt8] {
         var text = ByteWriter(capacity: 2 * key.count + 16)
         text.append("md ")
         if Command.isText(key.span.bytes) {
@@ -160,7 +168,21 @@ struct OwedDeletes {
             Base64.encode(key.span.bytes, to: &text)
             text.append(" b")
         }
-        if spares { text.append(" C0") }
+        let member = forwarder.table?.topology.members.first { $0.id == owner }
+        let maySpare = member?.protocolVersion ?? 0 >= PeerVersions.sparingDeletes
+        switch debt.targets[0] {
+        case .cas(let unique): text.append(text: " C\(unique)")
+        case .nothing: text.append(" C0")
+        case .outliving(let exptime) where maySpare: text.append(text: " Z\(exptime)")
+        case .outliving, .any: break
+        }
+        // The owner's clock may run up to 2 % faster or slower.
+        let age = (forwarder.now.nanoseconds - debt.since.nanoseconds) / 1_030_000
+        if maySpare && age > 0 {
+            text.append(text: " Y\(age)")
+            let isAwaited = forwarder.waits.parked[.delete].contains { $0.answer?.key == key }
+            if isAwaited { text.append(" W") }
+        }
         text.append("\r\n")
         return Array(text.unsafeBytes)
     }
@@ -171,9 +193,10 @@ struct OwedDeletes {
         for (number, epoch) in forwarder.outages.deleteResults {
             guard let delete = sent.removeValue(forKey: number) else { continue }
             let key = delete.key
-            // Under a newer table, the owner may have been handed the old value.
-            let isDone = epoch != nil && (delete.sparedIn ?? epoch) == epoch
-            guard isDone, debts[key]?.isOutdated == false else {
+            // Under a newer table, a lost owner may have brought the item of an `add` back.
+            let isDone = debts[key]?.targets[0] == .nothing ? epoch == delete.epoch : epoch != nil
+            if isDone, debts[key]?.isOutdated == false { debts[key]?.targets.removeFirst() }
+            guard debts[key]?.targets.isEmpty == true else {
                 nextPass.append(key)
                 continue
             }

@@ -6,8 +6,8 @@ internal import Primitives
 /// The replies that a write gets if its key's owner does not execute it or does not answer.
 ///
 /// An early reply is for a write that no node has executed, and never acknowledges it. A late reply
-/// is for a write that was sent to a lost owner. It may be given only after the key was deleted at
-/// a new owner that started empty: a late `STORED` means stored and then evicted.
+/// is for a write that was sent and not answered, or a delete that found no owner. It may be given
+/// only after an owner has deleted the key: a late `STORED` means stored and then evicted.
 struct SoftAnswer: Equatable, Sendable {
     /// The decoded key.
     let key: [UInt8]
@@ -17,8 +17,11 @@ struct SoftAnswer: Equatable, Sendable {
     private(set) var early: [UInt8]?
     /// The late reply, or nil if the outcome stays unknown.
     private(set) var late: [UInt8]?
+    /// The items that the write would have changed, which its owed delete removes.
+    private(set) var target = OwedDeletes.Target.any
+
     /// True for an `add`, which replaces no value and so must never cause a deletion.
-    private(set) var isAdd = false
+    var isAdd: Bool { target == .nothing }
 
     /// Returns false for plain reads and for Kiln's extensions, which always get errors.
     static func applies(to command: borrowing Command) -> Bool {
@@ -48,6 +51,7 @@ struct SoftAnswer: Equatable, Sendable {
             Self.applies(to: command), let key = parser.key(of: line)
         else { return nil }
         self.key = key
+        target = Self.target(of: command)
         switch command.verb {
         // The client of an oversized value gets an error anyway, so it need not wait.
         case _ where failure == .silent: early = []
@@ -56,9 +60,21 @@ struct SoftAnswer: Equatable, Sendable {
         }
     }
 
+    private static func target(of command: Command) -> OwedDeletes.Target {
+        let meta = command.meta
+        switch command.verb {
+        case _ where command.isAdd: return .nothing
+        case .cas: return .cas(command.number)
+        case .touch, .gat, .gats: return .outliving(exptime: command.exptime)
+        case .metaGet: return .outliving(exptime: meta.exptime)
+        // With `I`, a value is stored even if its CAS is outdated.
+        case .metaSet where meta.has("I"): return .any
+        default: return meta.compareCAS == 0 ? .any : .cas(meta.compareCAS)
+        }
+    }
+
     private mutating func answerClassic(_ command: Command) {
         func reply(_ word: String) -> [UInt8] { command.noreply ? [] : Array("\(word)\r\n".utf8) }
-        isAdd = command.verb == .add
         switch command.verb {
         case .set: (early, late) = (reply("NOT_STORED"), reply("STORED"))
         case .add: (early, late) = (reply("NOT_STORED"), reply("NOT_STORED"))
@@ -82,7 +98,7 @@ struct SoftAnswer: Equatable, Sendable {
         case .metaArithmetic: early = reply(meta.has("N") ? "NS" : "NF")
         case _ where meta.has("C"): early = reply("NF")
         case _ where meta.mode == UInt8(ascii: "E"):
-            (early, late, isAdd) = (reply("NS"), reply("NS"), true)
+            (early, late) = (reply("NS"), reply("NS"))
         default:
             early = reply("NS")
             guard meta.mode == 0 || meta.mode == UInt8(ascii: "S") else { return }

@@ -58,8 +58,8 @@ struct ReplyQueue: ~Copyable {
     var readTurn = ReadWindow.Turn.none
     /// The commands waiting on this node for their keys' copies to be invalidated.
     var deferred: [DeferredCommand] = []
-    /// The time just after a write was last resent ahead of another command on its key.
-    var writesFollow = Instant(nanoseconds: .min)
+    /// The first pending reply, if some of its bytes are sent early.
+    private(set) var slowReply: SlowReply?
     /// True if the client has hung up on a waiting write, so that none of its writes is resent.
     var hasGivenUp = false
 
@@ -218,7 +218,13 @@ struct ReplyQueue: ~Copyable {
     ) {
         let position = position(of: number)
         guard number > headNumber else {
-            if number <= lastNumber { compose(&readyBytes) }
+            if slowReply != nil {
+                var reply: [UInt8] = []
+                compose(&reply)
+                finishSlowReply(with: reply)
+            } else if number <= lastNumber {
+                compose(&readyBytes)
+            }
             for _ in 0..<count { advance() }
             return drain()
         }
@@ -279,6 +285,33 @@ struct ReplyQueue: ~Copyable {
     mutating func releaseIdleBuffers() {
         guard isEmpty && capacity > Self.idleCapacity else { return }
         (readyBytes, handed, slots, head) = ([], 0, [], 0)
+    }
+
+    // MARK: Slow replies
+
+    /// Sends the next early byte of a write's reply if that is due, and returns true if it does.
+    ///
+    /// `word` is the reply that a client of the text protocol is going to get, if that is known.
+    mutating func continueSlowReply(
+        to request: PendingRequest, word: SlowReply.Word?, at now: Instant
+    ) -> Bool {
+        guard request.slot == headNumber, !isDrained, !isCut,
+            var reply = slowReply
+                ?? SlowReply(to: responses?[request.slot]?.head, word, since: request.beganAt),
+            let byte = reply.nextByte(at: now)
+        else { return false }
+        slowReply = reply
+        readyBytes.append(byte)
+        return true
+    }
+
+    /// Returns true if some bytes of a pending reply have been sent.
+    func hasBegun(_ number: Int) -> Bool { slowReply != nil && number == headNumber }
+
+    @inline(never)
+    private mutating func finishSlowReply(with reply: [UInt8]) {
+        guard let rest = slowReply.take()?.rest(of: reply) else { return cut(behind: headNumber) }
+        readyBytes += rest
     }
 
     // MARK: Binary clients

@@ -145,7 +145,9 @@ public struct RouterRestart {
         for delete in deletes {
             // They fitted into the previous process's ledger, which had the same limit.
             _ = router.outages.deletes.owe(
-                delete.key, isAdd: delete.isAdd, began: now, &router.forwarder)
+                delete.key, delete.isAdd ? .nothing : .any,
+                since: now.advanced(by: .nanoseconds(PendingRequest.timeoutNanoseconds)),
+                router.forwarder)
         }
     }
 }

@@ -26,6 +26,8 @@ struct ParkedCommand: Sendable {
     var answer: SoftAnswer?
     /// True if the write is never sent, and waits only for the earlier commands on its key.
     private(set) var isGivenUp = false
+    /// True for a delete that has waited so long that it becomes an owed delete.
+    var isOverdue = false
     /// The node that may have executed a lost write, and this node's epoch when it was sent.
     var sent: (owner: NodeID, epoch: UInt64)?
     var stage = Stage.new

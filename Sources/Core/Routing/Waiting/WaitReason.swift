@@ -26,6 +26,8 @@ public enum WaitReason: UInt8, CaseIterable, Sendable {
     case flush
     /// A hand-off must catch up with this client's writes.
     case handOff
+    /// This node was paused or cut off, and must get its arcs back.
+    case arcs
 
     // MARK: Parked commands
 
@@ -35,7 +37,7 @@ public enum WaitReason: UInt8, CaseIterable, Sendable {
     case restart
     /// The key must have an owner that serves it.
     case owner
-    /// The write's owner is lost, and the key must be deleted at its next owner.
+    /// The write's owner is lost or silent, and the key must be deleted at its next owner.
     case delete
     /// Another client must fill the key; the connection is paused, too.
     case fill
@@ -56,6 +58,8 @@ public enum WaitReason: UInt8, CaseIterable, Sendable {
         // If the cluster cannot complete a flush in this time, the node resumes normal service.
         case .flush: .seconds(1)
         case .handOff: .milliseconds(5)
+        // The command is then placed again; `ReturnWait` limits the whole wait.
+        case .arcs: .milliseconds(10)
         case .opening: .nanoseconds(PendingRequest.timeoutNanoseconds)
         case .restart, .owner, .delete: .nanoseconds(Outage.limitNanoseconds)
         case .fill: .milliseconds(ClusterRouter.longestWaitMilliseconds)
@@ -67,7 +71,8 @@ public enum WaitReason: UInt8, CaseIterable, Sendable {
     /// The number and total size of the commands that one event loop may park.
     ///
     /// A connection has at most one pause for each reason. Only requests that were in flight become
-    /// held replies or wait for a delete, so the links' limits bound those.
+    /// held replies, so the links' limits bound those. The same holds for the writes that wait for
+    /// a delete, apart from as many deletes as may wait for an owner.
     var limit: (count: Int, bytes: Int) {
         switch self {
         case .opening, .restart: (4_096, 16 << 20)

@@ -7,7 +7,8 @@ struct TickSchedule {
     static let tickMilliseconds: Int64 = 100
     /// Milliseconds between two ticks of a resting loop that has a connection with a timeout.
     private static let timeoutMilliseconds: Int64 = 1_000
-    /// The milliseconds that a resting loop sleeps for each loop of its node, and the longest sleep.
+    /// The milliseconds that a resting loop sleeps for each loop of its node, and the longest
+    /// sleep.
     ///
     /// The sleep grows with the number of loops, so that their total cost does not.
     private static let (restMilliseconds, longestRestMilliseconds): (Int64, Int64) = (500, 16_000)

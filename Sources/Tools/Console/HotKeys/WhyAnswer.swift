@@ -42,72 +42,96 @@ struct WhyAnswer: ClusterAnswer {
         }
     }
 
-    let key, owner, mode, state: String
-    let heat, opsPerS, bytesPerS, share, writeShare: Double
-    let promoteHeat, promoteOpsPerS, promoteBytesPerS, writeShareLimit: Double
-    let copies, flaps: Int
-    let decisions: [Decision]
-    let moved: Move?
-    let because, policy, policyPrefix: String?
-    let pinnedCopies: Int?
-    let holders: [HotKeyRow.Holder]?
-    let benefit, lockFreeShare: Double?
-    let arrivesOnlyAt, advice: String?
-    let near: Near?
+    /// The key's traffic, next to the thresholds for copies.
+    struct Traffic: Decodable, Sendable {
+        let heat, opsPerS, bytesPerS, share, writeShare: Double
+        let promoteHeat, promoteOpsPerS, promoteBytesPerS, writeShareLimit: Double
 
-    var heading: [(name: String, value: String)] {
-        let flapped = flaps > 0 ? ", flapped \(flaps) times" : ""
-        var lines = [
-            ("key", printable(key)), ("owner", printable(owner)), ("state", state + flapped),
-        ]
-        if let move = moved {
-            let way = "from \(move.from) to \(move.to): \(move.because)"
-            lines.append(("moved", printable("\(DateText.text(move.timeUnixS)) UTC \(way)")))
+        var lines: [(name: String, value: String)] {
+            [
+                (
+                    "heat",
+                    "\(percentage(heat)) of a node's load (threshold \(percentage(promoteHeat)))"
+                ),
+                (
+                    "rate",
+                    "\(rateText(opsPerS)) (threshold \(rateText(promoteOpsPerS))),"
+                        + " \(byteText(bytesPerS))/s (or \(byteText(promoteBytesPerS))/s)"
+                ),
+                ("share", percentage(share)),
+                (
+                    "writes",
+                    percentage(writeShare)
+                        + " (no hot-key copies above \(percentage(writeShareLimit)))"
+                ),
+            ]
         }
-        if let prefix = policyPrefix {
-            lines.append(("policy", "\(policy ?? "auto"), for \(printable(prefix))*"))
-        }
-        if let copies = pinnedCopies {
-            lines.append(("pinned", "number of copies set to \(copies), regardless of traffic"))
-        }
-        if let because { lines.append(("because", printable(because))) }
-        lines += [
-            (
-                "heat",
-                "\(percentage(heat)) of a node's load (threshold \(percentage(promoteHeat)))"
-            ),
-            (
-                "rate",
-                "\(rateText(opsPerS)) (threshold \(rateText(promoteOpsPerS))),"
-                    + " \(byteText(bytesPerS))/s (or \(byteText(promoteBytesPerS))/s)"
-            ),
-            ("share", percentage(share)),
-            (
-                "writes",
-                "\(percentage(writeShare)) (no hot-key copies above \(percentage(writeShareLimit)))"
-            ),
-            ("served by", "\(copies)"),
-        ]
-        if let holders, !holders.isEmpty {
-            let benefit = percentage(benefit ?? 0)
-            lines.append(("copies", holderText(holders)))
-            lines.append(("benefit", "\(benefit) of the reads are served by copies"))
-        }
-        if let share = lockFreeShare, share > 0 {
-            lines.append(
-                ("lock-free", "\(percentage(share)) of the reads are served by threads' own copies")
-            )
-        }
-        if let node = arrivesOnlyAt { lines.append(("arrives", "only at \(printable(node))")) }
-        if let advice { lines.append(("advice", printable(advice))) }
-        return lines + (near?.lines ?? []) + [("mode", mode)]
     }
+
+    /// The key's state, and the nodes that serve it.
+    struct Facts: Decodable, Sendable {
+        let key, owner, mode, state: String
+        let copies, flaps: Int
+        let decisions: [Decision]
+        let moved: Move?
+        let because, policy, policyPrefix: String?
+        let pinnedCopies: Int?
+        let holders: [HotKeyRow.Holder]?
+        let benefit, lockFreeShare: Double?
+        let arrivesOnlyAt, advice: String?
+        let near: Near?
+
+        func lines(around traffic: Traffic) -> [(name: String, value: String)] {
+            let flapped = flaps > 0 ? ", flapped \(flaps) times" : ""
+            var lines = [
+                ("key", printable(key)), ("owner", printable(owner)), ("state", state + flapped),
+            ]
+            if let move = moved {
+                let way = "from \(move.from) to \(move.to): \(move.because)"
+                lines.append(("moved", printable("\(DateText.text(move.timeUnixS)) UTC \(way)")))
+            }
+            if let prefix = policyPrefix {
+                lines.append(("policy", "\(policy ?? "auto"), for \(printable(prefix))*"))
+            }
+            if let copies = pinnedCopies {
+                lines.append(("pinned", "number of copies set to \(copies), regardless of traffic"))
+            }
+            if let because { lines.append(("because", printable(because))) }
+            lines += traffic.lines + [("served by", "\(copies)")]
+            if let holders, !holders.isEmpty {
+                let benefit = percentage(benefit ?? 0)
+                lines.append(("copies", holderText(holders)))
+                lines.append(("benefit", "\(benefit) of the reads are served by copies"))
+            }
+            if let share = lockFreeShare, share > 0 {
+                lines.append(
+                    (
+                        "lock-free",
+                        "\(percentage(share)) of the reads are served by threads' own copies"
+                    )
+                )
+            }
+            if let node = arrivesOnlyAt { lines.append(("arrives", "only at \(printable(node))")) }
+            if let advice { lines.append(("advice", printable(advice))) }
+            return lines + (near?.lines ?? []) + [("mode", mode)]
+        }
+    }
+
+    private let facts: Facts
+    private let traffic: Traffic
+
+    init(from decoder: any Decoder) throws {
+        facts = try Facts(from: decoder)
+        traffic = try Traffic(from: decoder)
+    }
+
+    var heading: [(name: String, value: String)] { facts.lines(around: traffic) }
 
     /// Returns the key's details, followed by the hot-key policy's decisions for it, newest first.
     func text(after head: [(name: String, value: String)], styled: Bool) -> String {
         var text = aligned(heading, to: 12)
-        text += "decisions" + (decisions.isEmpty ? "   none\n" : "\n")
-        for decision in decisions {
+        text += "decisions" + (facts.decisions.isEmpty ? "   none\n" : "\n")
+        for decision in facts.decisions {
             let what = "\(decision.action), served by \(decision.copies) (\(decision.reason))"
             text += "  \(DateText.text(decision.timeUnixS)) UTC  \(printable(what))\n"
         }

@@ -95,7 +95,10 @@ final class ClusterOperation {
         self.text = text
         self.began = began
         self.floor = floor
-        sent = binary.map { WireCommand(binary: $0) } ?? WireCommand(text: Array(text.utf8))
+        let parser = RequestParser(limits: WireCommand.limits)
+        sent =
+            binary.map { WireCommand(binary: $0) }
+            ?? WireCommand(text: Array(text.utf8), parser: client < 0 ? parser.forNodes : parser)
         forwarded = sent.forwarded(Array("key-\(key)".utf8))
     }
 

@@ -258,6 +258,9 @@ struct PromiseLedger {
         floors[operation.key].raise(began: writer.began, version: seen.version)
     }
 
+    /// Records that an owner has executed the delete that a soft answer has left behind.
+    mutating func settled(_ debt: SoftAnswerLedger.Debt) { floors[debt.key].raise(to: debt) }
+
     /// Records that everything stored under these keys before `began` was flushed.
     mutating func flushed(_ keys: some Sequence<Int>, began: Int64, epoch: UInt64) {
         let version = Version(epoch: epoch, counter: 0).value

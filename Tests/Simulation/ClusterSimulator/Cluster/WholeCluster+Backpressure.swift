@@ -15,7 +15,9 @@ extension WholeCluster {
         _ operation: ClusterOperation, _ connection: ClusterConnection, _ loop: ClusterLoop
     ) {
         let isForLink = loop.router.isPaused(connection.number, for: .link)
-        world.coverage.add(isForLink ? .linksAwaited : .readWindowsAwaited)
+        let isForArcs = loop.router.isPaused(connection.number, for: .arcs)
+        world.coverage.add(
+            isForArcs ? .returnsAwaited : isForLink ? .linksAwaited : .readWindowsAwaited)
         world.note("\(operation.brief) is not admitted at m\(loop.address.machine)")
         // The earlier keys of its line are answered meanwhile.
         if loop.router.isGathering { loop.router.sendGathered(behind: &loop.reply) }

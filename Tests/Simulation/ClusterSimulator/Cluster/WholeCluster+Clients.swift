@@ -154,6 +154,9 @@ extension WholeCluster {
                 try answered(number, operation, bytes, before: later)
             }
         }
+        if !clients[number].input.isEmpty, replies.bytes.count == 1 {
+            world.coverage.add(.slowReplies)
+        }
         if replies.closes { return try hangUp(number) }
         if clients[number].open.isEmpty, !isStopped {
             next(number, after: choices.within(ClusterClient.rest))

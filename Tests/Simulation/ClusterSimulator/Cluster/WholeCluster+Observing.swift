@@ -19,7 +19,7 @@ struct ClusterExecution {
         let before: StoredValue?
         /// The stored value, even if its version is below the key's bound.
         private let beneath: StoredValue?
-        private let expiry: Expiry?
+        let expiry: Expiry?
 
         init(_ key: [UInt8], in shard: inout ShardInstance, at now: Moment) {
             (self.key, clocks) = (key, now.clocks)
@@ -49,11 +49,13 @@ struct ClusterExecution {
     let before, after: StoredValue?
     /// True if the command made the key's item expire earlier.
     let isShortened: Bool
+    /// The item's expiry before the command.
+    let expiry: Expiry?
 
     init(ticket: UInt64 = 0, since start: Snapshot, in shard: inout ShardInstance, reply: [UInt8]) {
         (self.ticket, self.reply) = (ticket, reply)
         (before, after) = (start.before, start.after(in: &shard))
-        isShortened = start.isShortened(in: &shard)
+        (isShortened, expiry) = (start.isShortened(in: &shard), start.expiry)
     }
 }
 
@@ -103,7 +105,7 @@ extension WholeCluster {
         world.note(
             "\(node.name).\(loop.number) executes \(operation.brief): "
                 + "\(String(describing: before)) -> \(String(describing: after))")
-        try judgeSoftness(ofExecuting: operation, before)
+        try judgeSoftness(ofExecuting: operation, execution, loop)
         try judgeTime(operation, before, after, loop)
         countKept(operation.key, before, after, process)
         try judgeFence(operation, before, after, execution.reply, on: node, process)

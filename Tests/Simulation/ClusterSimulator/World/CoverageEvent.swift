@@ -33,7 +33,8 @@ public enum CoverageEvent: Int, CaseIterable, Sendable {
     case refusedBehind, refusedExpired, refusedWithheld, refusedMoved, timeQuestions
     case cutOffs, framesOfSeveralKeys, controlsStarved
     case readsJoined, forwardsSentAgain, peersHeld, commandsRunPaused
-    case softAnswers, lateAnswers, oldValuesDeleted, newValuesSpared
+    case softAnswers, lateAnswers, oldValuesDeleted, newValuesSpared, touchedValuesSpared
+    case slowReplies, returnsAwaited
     case abandonedValuesRefused, abandonedValuesFollowed
     case addressesClosed, addressesReopened, commandsAtReopened, failovers, droppedWritesRead
     case connectionsReset, connectionsCut, binaryResponses, touches, oversizeValues
@@ -136,7 +137,8 @@ extension CoverageEvent {
         .commandsQueued, .queuedRefused, .roundsSuspended, .recalls, .recallsSpared,
         .nearFetches, .nearReads, .knownMisses, .ownCopiesReleased, .copiesReleased,
         .copiesUnprofitable, .directoriesFull, .leasesWithheld, .nearCopiesExpired,
-        .softAnswers, .lateAnswers, .oldValuesDeleted, .newValuesSpared,
+        .softAnswers, .lateAnswers, .oldValuesDeleted, .newValuesSpared, .touchedValuesSpared,
+        .slowReplies, .returnsAwaited,
         .abandonedValuesRefused, .abandonedValuesFollowed,
         .addressesClosed, .addressesReopened, .commandsAtReopened, .failovers, .droppedWritesRead,
         .clocksReadEarly, .connectionsCut, .binaryResponses, .touches, .oversizeValues, .uploads,

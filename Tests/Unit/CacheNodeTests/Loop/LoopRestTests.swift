@@ -4,7 +4,7 @@ import Testing
 
 @testable import CacheNode
 
-/// When an idle node rests, and what ends its rest.
+/// Tests when an idle node rests, and what ends its rest.
 struct LoopRestTests {
     /// Lets time pass, with the main thread's reviews.
     private func idle(_ loop: TestLoop, seconds: Int) {

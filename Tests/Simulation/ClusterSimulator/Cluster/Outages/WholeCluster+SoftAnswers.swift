@@ -2,12 +2,15 @@
 //
 // - A write that is told that it was not stored is not executed, neither before nor afterwards.
 // - Its key's old value is not read through the same process, and not through any node once that
-//   process no longer owes the delete.
+//   process no longer owes the delete. For a `cas` that is the value with its CAS unique.
+// - An owed delete for a `touch` leaves no older item that outlives it.
 // - A write that no node executed is acknowledged only after a delete of its key at an owner.
 // - A healed cluster owes nothing.
 
+import MemcacheProtocol
 import Primitives
 import Routing
+import Storage
 
 /// The observer's record of soft answers and of the deletes that they have caused.
 struct SoftAnswerLedger {
@@ -16,6 +19,8 @@ struct SoftAnswerLedger {
         let key: Int
         /// The time at which the client sent the write.
         let began: Int64
+        /// The only version that must go, if the write had a CAS unique.
+        let version: UInt64?
         let machine: Int
         let bootID: UInt64
     }
@@ -33,14 +38,17 @@ extension WholeCluster {
     /// Returns the operation for a request that no client sent, which must be an owed delete.
     mutating func owedDelete(_ payload: [UInt8]) throws(Finding) -> ClusterOperation {
         let text = String(decoding: payload, as: UTF8.self)
-        let isSparing = text.hasSuffix(" C0\r\n")
-        let ending = isSparing ? " C0\r\n" : "\r\n"
-        guard let key = keys.indices.first(where: { text == "md key-\($0)\(ending)" }) else {
+        let words = text.dropLast().split(separator: " ")
+        guard words.count > 1, words[0] == "md",
+            words.dropFirst(2).allSatisfy({ "CWYZ".contains($0.prefix(1)) }),
+            let key = keys.indices.first(where: { words[1] == "key-\($0)" })
+        else {
             throw Finding("frames say what their clients said", text)
         }
         operations += 1
         let delete = ClusterOperation(
-            number: operations, kind: isSparing ? .cas : .metaDelete, key: key, isQuiet: false,
+            number: operations, kind: words.count > 2 ? .cas : .metaDelete, key: key,
+            isQuiet: false,
             text: text, began: world.now, floor: ledger.floor(key))
         delete.isOwed = true
         return delete
@@ -48,7 +56,7 @@ extension WholeCluster {
 
     /// Checks that a command may still be executed, and records it if it is an owed delete.
     mutating func judgeSoftness(
-        ofExecuting operation: ClusterOperation, _ before: StoredValue?
+        ofExecuting operation: ClusterOperation, _ execution: ClusterExecution, _ loop: ClusterLoop
     ) throws(Finding) {
         guard !operation.isAnsweredSoftly else {
             throw Finding(
@@ -56,8 +64,17 @@ extension WholeCluster {
         }
         guard operation.isOwed else { return }
         softAnswers.deletedAt[operation.key] = world.now
-        guard before != nil else { return }
-        world.coverage.add(operation.deletes ? .oldValuesDeleted : .newValuesSpared)
+        guard let before = execution.before else { return }
+        world.coverage.add(execution.after == nil ? .oldValuesDeleted : .newValuesSpared)
+        let flags = operation.sent.command.meta
+        let start = operation.began - (flags.sparedAge?.wholeNanoseconds ?? 0) * 11 / 10
+        guard execution.after != nil, let seconds = flags.sparedExptime, seconds > 0,
+            ledger.timeOfWriting(before) ?? .max < start
+        else { return }
+        world.coverage.add(.touchedValuesSpared)
+        guard execution.expiry ?? .never > Expiry(after: seconds, from: loop.clock) else { return }
+        throw Finding(
+            "a touch that shortens a life ends the item", "\(operation.brief) spares \(before)")
     }
 
     /// Checks the reply to a write, and returns false if ``PromiseLedger`` must check it too.
@@ -79,18 +96,14 @@ extension WholeCluster {
         (operation.isAnswered, operation.isAnsweredSoftly) = (true, true)
         // A `noreply` write is told nothing either way, whereas a quiet one is told if it fails.
         let isAcknowledged = operation.deletes || reply == .done && !operation.hasNoReply
-        if operation.kind != .add {
-            for next in later where next.key == operation.key {
-                next.floor.raise(began: operation.began, version: 0)
-            }
-        }
+        let debt = SoftAnswerLedger.Debt(
+            key: operation.key, began: operation.began, version: operation.requiredVersion,
+            machine: connection.machine, bootID: connection.bootID)
+        let isOwed = operation.kind != .add && operation.kind != .touch
+        for next in later where isOwed && next.key == operation.key { next.floor.raise(to: debt) }
         guard isAcknowledged else {
             world.coverage.add(.softAnswers)
-            guard operation.kind != .add else { return true }
-            softAnswers.debts.append(
-                SoftAnswerLedger.Debt(
-                    key: operation.key, began: operation.began, machine: connection.machine,
-                    bootID: connection.bootID))
+            if isOwed { softAnswers.debts.append(debt) }
             return true
         }
         guard operation.isUnconditional else {
@@ -147,11 +160,11 @@ extension WholeCluster {
             if isOwed {
                 remaining.append(debt)
             } else {
-                ledger.flushed([debt.key], began: debt.began, epoch: 0)
+                ledger.settled(debt)
             }
             let isHome = debt.machine == connection.machine && debt.bootID == connection.bootID
             if debt.key == operation.key && (isHome || !isOwed) {
-                operation.floor.raise(began: debt.began, version: 0)
+                operation.floor.raise(to: debt)
             }
         }
         softAnswers.debts = remaining
@@ -169,7 +182,20 @@ extension WholeCluster {
     }
 }
 
+extension PromiseLedger.Floor {
+    /// Forbids the values that a soft answer's delete removes.
+    mutating func raise(to debt: SoftAnswerLedger.Debt) {
+        raise(began: debt.version == nil ? debt.began : -1, version: 0, deleted: debt.version ?? 0)
+    }
+}
+
 extension ClusterOperation {
+    /// The CAS unique that a `cas` or a fill requires.
+    fileprivate var requiredVersion: UInt64? {
+        guard kind == .cas || kind == .fill else { return nil }
+        return sent.command.verb == .cas ? sent.command.number : sent.command.meta.compareCAS
+    }
+
     /// True for a write that may get a soft answer, except `gat`, which is checked as a read.
     fileprivate var hasSoftAnswer: Bool {
         switch kind {

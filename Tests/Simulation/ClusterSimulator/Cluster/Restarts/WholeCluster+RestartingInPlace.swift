@@ -210,7 +210,8 @@ extension WholeCluster {
         world.coverage.add(.deletesInherited, UInt64(handover.deletes.count))
         softAnswers.debts += handover.debts.map {
             SoftAnswerLedger.Debt(
-                key: $0.key, began: $0.began, machine: node.index, bootID: process.bootID)
+                key: $0.key, began: $0.began, version: $0.version, machine: node.index,
+                bootID: process.bootID)
         }
         for connection in handover.connections { process.loops[connection.loop].attach(connection) }
         process.restart.pausedAt = handover.pausedAt

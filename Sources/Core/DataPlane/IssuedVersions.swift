@@ -1,0 +1,73 @@
+// The versions that a shard issues. Their times tell an owed delete whether an item was written
+// after the write that it stands for.
+import Primitives
+
+/// A shard's epoch and version counter, and the times at which the counter has risen.
+struct IssuedVersions {
+    var epoch: UInt64
+    var counter: UInt64
+    var times = WriteTimes()
+
+    var latest: Version { Version(epoch: epoch, counter: counter) }
+}
+
+/// A shard's record of the times at which it issued its versions.
+///
+/// The record is approximate, and never makes an item look newer than it is. The shard must clear
+/// it whenever an item gets a new version without a client's write.
+struct WriteTimes {
+    /// The shortest time between two marks.
+    private static let spacingNanoseconds: Int64 = 10_000_000
+    /// The time that the marks cover; an earlier time counts as that of the oldest mark.
+    private static let spanNanoseconds: Int64 = 600_000_000_000
+    /// The number of marks at which they are thinned out.
+    static let limit = 128
+
+    /// The time from which a write needs a new mark.
+    private(set) var nextMark = Instant(nanoseconds: .min)
+    /// Each mark says that all versions above `latest` were issued at or after `time`.
+    private(set) var marks: [(time: Instant, latest: Version)] = []
+
+    /// Records the latest version before a write.
+    mutating func mark(_ latest: Version, at now: Instant) {
+        if marks.count == Self.limit { thinOut(at: now) }
+        marks.reserveCapacity(Self.limit)
+        marks.append((now, latest))
+        nextMark = Instant(nanoseconds: now.nanoseconds + Self.spacingNanoseconds)
+    }
+
+    /// Keeps marks that are about an eighth of their age apart, which are fewer than 100.
+    private mutating func thinOut(at now: Instant) {
+        var (kept, lastAge) = (marks.count, Int64(0))
+        for index in marks.indices.reversed() {
+            let age = now.nanoseconds - marks[index].time.nanoseconds
+            guard age - lastAge >= lastAge / 8 else { continue }
+            (kept, lastAge) = (kept - 1, age)
+            marks[kept] = marks[index]
+            if age >= Self.spanNanoseconds { break }
+        }
+        marks.removeFirst(kept)
+    }
+
+    mutating func removeAll() {
+        marks.removeAll(keepingCapacity: true)
+        nextMark = Instant(nanoseconds: .min)
+    }
+
+    /// Returns a version above which all were issued at or after `time`; nil if none is known.
+    func latestVersion(before time: Instant) -> Version? { marks.first { $0.time >= time }?.latest }
+}
+
+extension ShardInstance {
+    /// Records the time of a client's write, before its version is issued.
+    @inline(__always)
+    mutating func noteWrite(at now: Moment) {
+        if now.instant >= versions.times.nextMark { markWrite(at: now.instant) }
+    }
+
+    @inline(never)
+    private mutating func markWrite(at now: Instant) {
+        // Old items arrive with new versions during a hand-off.
+        if sink == nil { versions.times.mark(versions.latest, at: now) }
+    }
+}

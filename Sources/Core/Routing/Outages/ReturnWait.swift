@@ -1,0 +1,63 @@
+// Makes clients wait while a node that was paused or cut off gets its keys back.
+//
+// Such a node still has its items, but may not serve them for about a second. A miss in that time
+// would end a session. A node whose clients kept asking while it lost its lease does not make them
+// wait, because nothing suggests that it is about to return.
+internal import Placement
+internal import Primitives
+
+/// Decides which commands of one event loop wait for this node's return.
+struct ReturnWait {
+    /// The time without commands which shows that the clients could not reach this node either.
+    private static let silence = Duration.seconds(1)
+    /// The longest time for which commands wait, once for each lost lease.
+    private static let limit = Duration.seconds(3)
+
+    /// True from the loss of the serve lease until a while after it is back.
+    private(set) var isActive = false
+    /// The last time at which this loop had the lease, or got a command that needed it.
+    private var lastSign: Instant?
+    private var regainedAt: Instant?
+    /// The end of the waiting; nil until the first command waits.
+    private var end: Instant?
+    /// The keys that this process owned when it was removed from the table.
+    private var formerKeys: ArcSet?
+
+    /// Records whether this node has a serve lease.
+    @inline(__always)
+    mutating func noteLease(isHeld: Bool, at now: Instant) {
+        if isHeld && !isActive { lastSign = now } else { noteChange(isHeld: isHeld, at: now) }
+    }
+
+    @inline(never)
+    private mutating func noteChange(isHeld: Bool, at now: Instant) {
+        // A process that never had a lease has no keys to wait for.
+        guard isHeld else { return (isActive, regainedAt) = (lastSign != nil, nil) }
+        let since = regainedAt ?? now
+        regainedAt = since
+        guard since.duration(to: now) >= Self.limit else { return }
+        (isActive, lastSign, regainedAt, end) = (false, now, nil, nil)
+    }
+
+    /// Records a new routing table.
+    mutating func install(_ topology: Topology, id: NodeID, bootID: UInt64) {
+        formerKeys = topology.previousOwners.first { $0.id == id && $0.bootID == bootID }
+            .map { ArcSet($0.holdings.map(\.arc), on: topology.placement) }
+    }
+
+    /// Returns true if a client's command on a key that this node does not serve now must wait.
+    mutating func holds(
+        _ key: RawSpan, _ hash: KeyHash, _ verdict: ServeGate.Verdict, at now: Instant
+    ) -> Bool {
+        switch verdict {
+        case .serve, .stale: return false
+        case .forward: guard formerKeys?.contains(key, hash) == true else { return false }
+        case .withhold, .unsettled: break
+        }
+        if end == nil, let lastSign, lastSign.duration(to: now) >= Self.silence {
+            end = now.advanced(by: Self.limit)
+        }
+        lastSign = now
+        return now < end ?? now
+    }
+}

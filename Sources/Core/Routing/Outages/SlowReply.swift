@@ -1,0 +1,83 @@
+// Keeps the client of a waiting write from timing out, by sending the reply's first bytes early.
+//
+// Most clients' timeouts apply to each read of the socket, and a client with one address gives up
+// the whole cache after a timeout. An incomplete reply acknowledges nothing. If the write ends with
+// a reply that begins otherwise, its connection is closed.
+internal import MemcacheProtocol
+internal import Primitives
+
+/// The beginning of a reply, which is sent one byte at a time.
+struct SlowReply: Sendable {
+    /// The text replies that are known before their write has ended.
+    enum Word: String {
+        case stored = "STORED"
+        case notFound = "NOT_FOUND"
+    }
+
+    /// The time between bytes, which stays below MediaWiki's timeout of 0.5 s.
+    private static let interval = Duration.milliseconds(420)
+    /// The time before the last early byte, which gives clients with a timeout of 1 s more time.
+    private static let lastInterval = Duration.milliseconds(850)
+
+    private let beginning: [UInt8]
+    private var sent = 0
+    private var due: Instant
+
+    /// Creates the slow reply to a binary request, or else `word`; nil if no beginning is certain.
+    init?(to head: BinaryHead?, _ word: Word?, since began: Instant) {
+        if let head {
+            guard !head.isQuiet else { return nil }
+            // The lengths of the key and the extras and the data type come before the status.
+            let isBare = ![.touch, .getAndTouch, .getAndTouchWithKey].contains(head.opcode)
+            beginning = [BinaryHeader.responseMagic, head.code] + (isBare ? [0, 0, 0, 0] : [])
+        } else {
+            // Some clients accept a whole word even if the connection closes behind it.
+            guard let word else { return nil }
+            beginning = Array(word.rawValue.utf8.dropLast())
+        }
+        due = began.advanced(by: Self.interval)
+    }
+
+    /// Returns the next byte if it is due.
+    mutating func nextByte(at now: Instant) -> UInt8? {
+        guard sent < beginning.count, now >= due else { return nil }
+        sent += 1
+        due = now.advanced(by: sent == beginning.count - 1 ? Self.lastInterval : Self.interval)
+        return beginning[sent - 1]
+    }
+
+    /// Returns the bytes that complete the write's actual reply; nil if it cannot be completed.
+    func rest(of reply: [UInt8]) -> ArraySlice<UInt8>? {
+        // The key is gone either way, and a one-time token must not get a second winner.
+        let isDeleted = reply.elementsEqual("DELETED\r\n".utf8)
+        let reply = isDeleted ? Array("\(Word.notFound.rawValue)\r\n".utf8) : reply
+        return reply.starts(with: beginning[..<sent]) ? reply[sent...] : nil
+    }
+}
+
+extension Forwarder {
+    /// Sends the early bytes that are due for the writes that wait for a lost or silent owner.
+    @inline(never)
+    mutating func continueSlowReplies() {
+        guard now >= outages.nextSlowCheck else { return }
+        outages.nextSlowCheck = now.advanced(by: .milliseconds(LinkWatch.checkMilliseconds / 2))
+        // A write that was not sent is answered after 0.4 s, and only a delete waits longer.
+        var writes = waits.parked[.delete].map { (request: $0.request, isLost: true) }
+        writes += waits.parked[.owner].filter { $0.request.verb == .delete && $0.answer != nil }
+            .map { ($0.request, false) }
+        for case let link? in links.places {
+            guard let open = link.pointee.state.open, open.pointee.watch.isSilent else { continue }
+            let isLost = open.pointee.watch.silence >= Outage.deleteWaitNanoseconds
+            open.pointee.forEach { if $0.line >= 0 { writes.append(($0, isLost)) } }
+        }
+        outages.hasSlowReplies = !writes.isEmpty
+        for (request, isLost) in writes where request.failure == .error && outages.isEnabled {
+            let word: SlowReply.Word? =
+                request.verb == .set ? .stored : request.verb == .delete && isLost ? .notFound : nil
+            guard let queue = replies.connections.find(request.connection),
+                queue.pointee.continueSlowReply(to: request, word: word, at: now)
+            else { continue }
+            replies.markDirty(queue)
+        }
+    }
+}
