@@ -36,17 +36,21 @@ struct WriteTimes {
         nextMark = Instant(nanoseconds: now.nanoseconds + Self.spacingNanoseconds)
     }
 
-    /// Keeps marks that are about an eighth of their age apart, which are fewer than 100.
+    /// Keeps one mark in each period of up to a quarter of its age, which are fewer than 100.
     private mutating func thinOut(at now: Instant) {
-        var (kept, lastAge) = (marks.count, Int64(0))
-        for index in marks.indices.reversed() {
-            let age = now.nanoseconds - marks[index].time.nanoseconds
-            guard age - lastAge >= lastAge / 8 else { continue }
-            (kept, lastAge) = (kept - 1, age)
-            marks[kept] = marks[index]
-            if age >= Self.spanNanoseconds { break }
+        var lastKept: Int64?
+        let start = now.nanoseconds - Self.spanNanoseconds
+        marks.removeAll { mark in
+            let time = mark.time.nanoseconds
+            // Periods are powers of two, so that a short one lies within the longer ones that
+            // follow.
+            let shift = 61 - (now.nanoseconds - time).leadingZeroBitCount
+            guard time >= start, lastKept.map({ $0 >> shift != time >> shift }) ?? true else {
+                return true
+            }
+            lastKept = time
+            return false
         }
-        marks.removeFirst(kept)
     }
 
     mutating func removeAll() {

@@ -15,7 +15,6 @@ extension Store {
     /// Evicts the least valuable items of one segment; false if there is nothing to evict.
     mutating func evict(at now: Instant) -> Bool {
         if dropUnread() { return true }
-        noteSnapshotReads(at: now)
         // Skip pinned segments, inspecting each only once.
         let end = nextSequence
         while let slot = nextToWeigh(before: end) {

@@ -197,6 +197,7 @@ extension Store {
         let (before, isSegment) = (counts.slots, count == configuration.geometry.segmentSlots)
         if isSegment { sealEnded(at: now) }
         var asked = before
+        noteSnapshotReads(at: now)
         repeat {
             // Keep one spare segment, because eviction and compaction copy items into it. Keep one
             // more from a run, which would split what the next segment needs.
@@ -236,6 +237,7 @@ extension Store {
     /// One spare segment is kept as long as possible, because eviction copies items into it.
     mutating func releaseSomething(at now: Instant) -> Bool {
         let before = counts.slots
+        noteSnapshotReads(at: now)
         while spareSlots.count < 2 && freeSomething(at: now) {
             if counts.slots < before { return true }
         }

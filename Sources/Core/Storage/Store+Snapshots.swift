@@ -25,6 +25,8 @@ extension Store {
     }
 
     /// Marks the items whose snapshots are in use as much read, since those reads leave no trace.
+    ///
+    /// Call this before a series of evictions, which would never end if it were called in between.
     mutating func noteSnapshotReads(at now: Instant) {
         guard !snapshots.isEmpty else { return }
         snapshots.dropUnused()

@@ -25,7 +25,7 @@ import Testing
         (record.items, record.memory, record.indexes) = (.kept, 20, 21)
         (record.accountKey, record.cluster, record.closedWriters) = ([1, 2], [3], true)
         record.sockets = [HandedSocket(.peer, descriptor: 4, name: "::1", port: 9, isLocal: true)]
-        record.sockets[0].datagram = 5
+        (record.sockets[0].datagram, record.sockets[0].isManaged) = (5, true)
         var connection = HandedConnection(descriptor: 10)
         (connection.port, connection.spoken, connection.phase) = (11_211, .binary, .challenged)
         connection.login = .init(name: [97], secret: [1])

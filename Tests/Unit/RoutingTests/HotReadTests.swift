@@ -109,7 +109,7 @@ import Testing
         let before = bench.host.locks
         for _ in 0..<160 {
             #expect(read(tries: 1) == nil)
-            _ = bench.run("touch hot 50\r\n", of: client)
+            _ = bench.run("set hot 0 0 1\r\nx\r\n", of: client)
         }
         #expect(bench.host.locks - before == 10)
     }

@@ -34,7 +34,7 @@ extension ArcRecord {
         merged.minVersion = records.reduce(merged.minVersion) { max($0, $1.minVersion) }
         merged.epoch = records.reduce(merged.epoch) { max($0, $1.epoch) }
         // A minimum version from the record's own epoch means that the owner started empty then,
-        // and owed deletes spare the items of such arcs. Restamped items are older than that.
+        // which late answers rely on. Restamped items are older than that.
         merged.epoch = max(merged.epoch, merged.minVersion.value >> Version.counterBits + 1)
         return merged
     }
