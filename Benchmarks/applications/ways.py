@@ -8,6 +8,7 @@ from contextlib import ExitStack
 from pathlib import Path
 from typing import ClassVar
 
+from blackbox.near import SOCKET_ACTIVATION
 from blackbox.network import Network
 from blackbox.servers import REPOSITORY, kiln_binary
 from blackbox.waiting import wait_until
@@ -18,8 +19,6 @@ from .processes import accepts, start_process
 MANUAL = REPOSITORY / "docs/connecting.md"
 #: The `RestartSec` of a unit whose node opens its own socket.
 OWN_SOCKET_RESTART_SECONDS = 1.0
-#: Passes standard input as descriptor 3, with the variables of sd_listen_fds(3).
-SOCKET_ACTIVATION = 'export LISTEN_PID=$$ LISTEN_FDS=1 LISTEN_FDNAMES=kiln-socket; exec "$@" 3<&0 </dev/null'
 
 
 class Way:

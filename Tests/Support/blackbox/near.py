@@ -9,6 +9,9 @@ from pathlib import Path
 from .servers import kiln_binary
 from .waiting import wait_until
 
+#: A script for `sh -c` that passes its standard input to a program as kiln-near.socket does; see sd_listen_fds(3).
+SOCKET_ACTIVATION = 'export LISTEN_PID=$$ LISTEN_FDS=1 LISTEN_FDNAMES=kiln-socket; exec "$@" 3<&0 </dev/null'
+
 
 def accepts(path: Path) -> bool:
     """Returns true if a unix socket accepts a connection. A near node's does once the node can serve."""

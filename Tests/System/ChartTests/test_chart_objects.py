@@ -118,6 +118,17 @@ def test_wrong_values_are_refused(helm, values, message):
     assert done.returncode != 0 and message in done.stderr, done.stderr
 
 
+def test_near_pods_can_be_spared_upgrades_and_evictions(helm):
+    def specs(**near):
+        objects = helm.render({**EVERYTHING, "near": {"enabled": True, **near}})
+        pods = [find(objects, kind)["spec"]["template"]["spec"] for kind in ("DaemonSet", "StatefulSet")]
+        assert pods[0]["imagePullSecrets"] == EVERYTHING["imagePullSecrets"]
+        return find(objects, "DaemonSet")["spec"]["updateStrategy"]["type"], *(pod["priorityClassName"] for pod in pods)
+
+    assert specs() == ("RollingUpdate", "high", "high")
+    assert specs(updateStrategy="OnDelete", priorityClassName="higher") == ("OnDelete", "higher", "high")
+
+
 def test_an_empty_list_of_clients_admits_no_application(helm):
     policy = find(helm.render({"networkPolicy": {"clients": []}}), "NetworkPolicy")
     assert policy["spec"]["ingress"][1]["from"] == [

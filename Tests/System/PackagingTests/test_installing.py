@@ -6,12 +6,14 @@ import re
 import shlex
 import shutil
 import signal
+import socket
 import subprocess
 from pathlib import Path
 
 import pytest
 
 from blackbox.cluster import Cluster
+from blackbox.near import SOCKET_ACTIVATION
 from blackbox.region import Client
 from blackbox.servers import REPOSITORY, kiln_binary
 from blackbox.waiting import wait_until
@@ -143,9 +145,10 @@ def test_the_settings_that_are_installed_are_good_also_with_their_examples(prefi
 @pytest.mark.parametrize("name", ["kiln.service", "kiln-near.service"])
 def test_the_unit_is_sound_and_locked_down(prefix: Path, tmp_path: Path, name: str) -> None:
     unit = shutil.copy(prefix / "lib/systemd/system" / name, tmp_path / name)
-    command = ["systemd-analyze", "verify", "--man=no", unit]
+    sockets = [shutil.copy(file, tmp_path) for file in prefix.glob(f"lib/systemd/system/{Path(name).stem}.socket")]
+    command = ["systemd-analyze", "verify", "--man=no", unit, *sockets]
     verified = subprocess.run(command, capture_output=True, text=True, check=False)
-    assert verified.returncode == 0 and name not in verified.stderr, verified.stderr
+    assert verified.returncode == 0 and f"{Path(name).stem}.s" not in verified.stderr, verified.stderr
     # Exposure in tenths: 2.5 at most.
     judged = subprocess.run(
         ["systemd-analyze", "security", "--offline=true", "--threshold=25", unit],
@@ -200,34 +203,58 @@ def test_the_unit_allows_every_system_call_of_a_node(prefix: Path, tmp_path: Pat
     assert used <= allowed_calls((prefix / "lib/systemd/system/kiln.service").read_text())
 
 
-def test_the_near_units_commands_give_the_group_a_socket_that_serves(prefix: Path, tmp_path: Path) -> None:
-    """Runs the unit's commands as systemd does, with the examples in near.conf and with /run/kiln elsewhere."""
+def test_the_near_unit_serves_on_the_socket_units_socket(prefix: Path, tmp_path: Path) -> None:
+    """Runs the unit's command as systemd does, with the examples in near.conf and with /run/kiln elsewhere."""
     root, calls, path = tmp_path / "root", tmp_path / "calls", tmp_path / "near.sock"
     (root / "etc").mkdir(parents=True)
     subprocess.run(["systemd-sysusers", "--root", root, prefix / "lib/sysusers.d/kiln.conf"], check=True, timeout=20)
-    group = re.search(r"(?m)^kiln-near:x:(\d+):", (root / "etc/group").read_text())[1]
+    held = dict(re.findall(r"(?m)^(\w+)=(.*)$", (prefix / "lib/systemd/system/kiln-near.socket").read_text()))
+    assert re.search(rf"(?m)^{held['SocketGroup']}:x:", (root / "etc/group").read_text())
+    assert f"LISTEN_FDNAMES={held['FileDescriptorName']};" in SOCKET_ACTIVATION
     unit = (prefix / "lib/systemd/system/kiln-near.service").read_text()
     installed = prefix.parents[1] / "etc/kiln/near.conf"
     settings = on_this_machine(re.sub(r"(?m)^#(?=[a-z])", "", installed.read_text()), tmp_path)
-    places = {"/run/kiln/near.sock": str(path), str(installed): str(tmp_path / "near.conf"), "kiln-near": group}
+    places = {held["ListenStream"]: str(path), str(installed): str(tmp_path / "near.conf")}
+    command = [places.get(word, word) for word in shlex.split(re.search(r"(?m)^ExecStart=(.*)$", unit)[1])]
+    traced = ["strace", "-f", "-c", "-o", calls, "sh", "-c", SOCKET_ACTIVATION, "sh", *command]
 
-    def command(name: str) -> list[str]:
-        return [places.get(word, word) for word in shlex.split(re.search(rf"(?m)^{name}=\+?(.*)$", unit)[1])]
-
-    with Cluster([1], "--cluster-key-file", str(tmp_path / "cluster.key")) as cluster:
+    with (
+        Cluster([1], "--cluster-key-file", str(tmp_path / "cluster.key")) as cluster,
+        socket.socket(socket.AF_UNIX) as listener,
+    ):
+        listener.bind(str(path))
+        listener.listen()
+        file = path.stat().st_ino
         settings = re.sub(r"(?m)^join = .*$", f"join = {cluster.nodes[0].peer}", settings).replace(":31212", ":0")
         (tmp_path / "near.conf").write_text(f"{settings}pidfile = {tmp_path / 'pid'}\n")
-        with subprocess.Popen(["strace", "-f", "-c", "-o", calls, *command("ExecStart")]) as process:
+        with subprocess.Popen(traced, stdin=listener) as process:
             try:
-                wait_until(lambda: path.is_socket() and (tmp_path / "pid").exists(), "the node has started", 60)
-                subprocess.run(command("ExecStartPost"), check=True, timeout=20)
-                assert (path.stat().st_gid, path.stat().st_mode & 0o777) == (int(group), 0o770)
+                wait_until(lambda: (tmp_path / "pid").exists() or process.poll() is not None, "the node has started", 60)
+                assert process.poll() is None
                 with Client(path) as client:
                     client.region().close()
                     assert client.ask(b"set a 0 0 1\r\nb\r\n") == b"STORED\r\n"
             finally:
                 os.kill(int((tmp_path / "pid").read_text()), signal.SIGTERM)
             assert process.wait(timeout=30) == 0
+        assert path.stat().st_ino == file
     rows = [line.split() for line in calls.read_text().splitlines() if re.match(r" *[0-9]+\.[0-9]", line)]
     used = {row[-1] for row in rows} - {"total"}
     assert "memfd_create" in used and used <= allowed_calls(unit)
+
+
+def test_the_near_unit_waits_only_after_a_second_failure_in_ten_seconds(tmp_path: Path) -> None:
+    unit = (REPOSITORY / "packaging/kiln-near.service").read_text().replace("\\\n", " ")
+    assert "RestartSec=0" in unit.splitlines()
+    command = shlex.split(re.search(r"(?m)^ExecStopPost=-(.*)$", unit)[1].replace("$$", "$"))
+    stamp, sleep = tmp_path / "near.failed", tmp_path / "sleep"
+    sleep.write_text('#!/bin/sh\necho "$1"\n')
+    sleep.chmod(0o755)
+
+    def wait_after(result: str) -> str:
+        environment = {"PATH": f"{tmp_path}:{os.defpath}", "SERVICE_RESULT": result}
+        return subprocess.check_output([*command[:-1], stamp], env=environment, text=True, timeout=20).strip()
+
+    assert [wait_after(result) for result in ("success", "signal", "exit-code", "success")] == ["", "", "1", ""]
+    os.utime(stamp, (0, stamp.stat().st_mtime - 11))
+    assert wait_after("signal") == ""

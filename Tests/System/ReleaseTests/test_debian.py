@@ -32,7 +32,7 @@ def test_the_package_comes_changes_and_goes(debian: Debian, package: Path, forme
     # What is released keeps its promises, whoever asks it to break them.
     assert "only test builds support it" in debian.run("! UNSAFE_FOR_TESTS_ONLY_KILN=old-copies kiln serve 2>&1")
     # No manual is read: a plain Debian may have no program for it.
-    assert "kiln" not in debian.run("systemd-analyze verify --man=no kiln.service kiln-near.service")
+    assert "kiln" not in debian.run("systemd-analyze verify --man=no kiln.service kiln-near.service kiln-near.socket")
     assert debian.run(SERVES).endswith("b")
 
     settings = debian.root / "etc/kiln/kiln.conf"

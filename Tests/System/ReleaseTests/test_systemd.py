@@ -7,10 +7,13 @@ from pathlib import Path
 
 from debian import Debian
 
-CHECK = r"""#!/bin/bash
+PRELUDE = r"""#!/bin/bash
 set -eEx
-trap 'journalctl --no-pager -u kiln -u kiln-near | tail -n 60' ERR
+trap 'journalctl --no-pager -u kiln -u kiln-near -u kiln-near.socket | tail -n 60' ERR
 pid() { systemctl show --value -p MainPID "$1"; }
+"""
+
+RESTARTS = r"""
 confinement() {
     grep -E '^(Uid|Gid|CapBnd|NoNewPrivs|Seccomp):|open files' "/proc/$(pid "$1")/"{status,limits} --no-filename
 }
@@ -55,7 +58,73 @@ stopped=$(stops)
 systemctl kill --signal USR1 kiln
 while [[ $(pid kiln) != 0 ]]; do sleep 0.2; done
 [[ $(stops) == $((stopped + 1)) ]]
-echo "check has passed"
+"""
+
+NEAR_SOCKET = r"""
+socket=/run/kiln/near.sock units=/usr/lib/systemd/system
+eventually() { for _ in {1..100}; do "$@" && return; sleep 0.2; done; false; }
+serves() { kiln set item kept --server $socket; }
+is_closed() { [[ $(systemctl is-active kiln-near.socket) == inactive && ! -e $socket ]]; }
+has_access() { [[ $(stat -c %U:%G:%a $socket) == kiln:kiln-near:770 ]]; }
+opened() { systemctl show --value -p InvocationID kiln-near.socket; }
+restarts() { systemctl show --value -p NRestarts kiln-near; }
+
+# The previous release's node opens its own socket. The upgrade moves it to systemd's.
+dpkg -i /root/new.deb
+rm $units/kiln-near.socket
+sed -i '/^Requires=/d; s/ kiln-near.socket//' $units/kiln-near.service
+systemctl daemon-reload
+echo 'data-dir = /var/lib/kiln/node' >>/etc/kiln/kiln.conf
+echo 'join = 127.0.0.1:21211' >>/etc/kiln/near.conf
+systemctl start kiln kiln-near
+eventually serves
+dpkg -i --force-confold /root/new.deb
+systemctl is-active kiln-near.socket
+has_access
+eventually serves
+
+# The socket outlives a crash and both kinds of restart.
+first=$(opened)
+systemctl kill --signal KILL kiln-near
+eventually serves
+systemctl restart kiln-near
+eventually serves
+kiln restart --server $socket
+eventually serves
+systemctl restart kiln
+[[ $(opened) == "$first" ]]
+has_access
+
+systemctl stop kiln-near
+eventually is_closed
+
+# After a boot, the socket is the first file in /run/kiln.
+systemctl stop kiln
+rm -r /run/kiln
+systemctl start kiln-near
+systemctl start kiln
+has_access
+eventually serves
+
+# Wrong settings end the restarts, and clients are refused.
+echo 'no-such-setting = 1' >>/etc/kiln/near.conf
+systemctl kill --signal KILL kiln-near
+eventually is_closed
+
+# Any other lasting failure is tried once a second, even while a client waits.
+mkdir /run/systemd/system/kiln-near.service.d
+printf '[Service]\nExecStart=\nExecStart=/bin/false\n' >/run/systemd/system/kiln-near.service.d/fail.conf
+systemctl daemon-reload
+systemctl start --no-block kiln-near
+eventually test -e $socket
+first=$(opened) before=$(restarts)
+kiln get item --server $socket &
+sleep 5
+(($(restarts) - before >= 2 && $(restarts) - before <= 7))
+[[ $(opened) == "$first" ]]
+
+dpkg --remove kiln
+[[ ! -e $socket ]]
 """
 
 
@@ -69,9 +138,9 @@ def kernel(folder: Path) -> Path:
     return image
 
 
-def boot(root: Path, folder: Path) -> str:
-    """Boots a tree without a network, runs `CHECK` in it, and returns what the console showed."""
-    (root / "root/check").write_text(CHECK)
+def boot(root: Path, folder: Path, check: str) -> str:
+    """Boots a tree without a network, runs a script in it, and returns what the console showed."""
+    (root / "root/check").write_text(f'{PRELUDE}{check}echo "check has passed"\n')
     (root / "root/check").chmod(0o755)
     disk = folder / "disk"
     subprocess.run(["mkfs.ext4", "-q", "-d", root, disk, "2G"], check=True)
@@ -91,5 +160,13 @@ def test_restarts_and_upgrades_keep_connections_items_and_the_sandbox(
 ) -> None:
     for name, file in {"new.deb": package, "former.deb": former_package}.items():
         shutil.copy(file, debian.root / "root" / name)
-    console = boot(debian.root, tmp_path)
+    console = boot(debian.root, tmp_path, RESTARTS)
+    assert "check has passed" in console, console[-8000:]
+
+
+def test_the_near_socket_is_open_exactly_while_the_node_runs_or_restarts(
+    debian: Debian, package: Path, tmp_path: Path
+) -> None:
+    shutil.copy(package, debian.root / "root/new.deb")
+    console = boot(debian.root, tmp_path, NEAR_SOCKET)
     assert "check has passed" in console, console[-8000:]

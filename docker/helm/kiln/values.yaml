@@ -103,5 +103,9 @@ near:
     requests: {cpu: 50m}
     limits: {memory: 256Mi}
   settings: {}
+  # While a near pod is away, its machine's clients are refused. OnDelete leaves the pods alone in an upgrade.
+  updateStrategy: RollingUpdate
+  # Replaces priorityClassName. A class above the applications' keeps the pod from being evicted before them.
+  priorityClassName: ""
   nodeSelector: {}
   tolerations: []

@@ -13,6 +13,7 @@ metadata:
     app.kubernetes.io/name: {{ $name }}
     {{- include "kiln.labels" . | nindent 4 }}
 spec:
+  updateStrategy: {type: {{ .Values.near.updateStrategy }}}
   selector:
     matchLabels: {app.kubernetes.io/name: {{ $name }}}
   template:
@@ -23,7 +24,8 @@ spec:
         {{- with .Values.podLabels }}{{ toYaml . | nindent 8 }}{{ end }}
       annotations: {{ include "kiln.podAnnotations" . }}
     spec:
-      {{- include "kiln.pod" . | nindent 6 }}
+      {{- $priority := .Values.near.priorityClassName | default .Values.priorityClassName }}
+      {{- include "kiln.pod" (dict "Values" (dict "imagePullSecrets" .Values.imagePullSecrets "priorityClassName" $priority)) | nindent 6 }}
       securityContext:
         # Kubernetes creates the socket's directory for root only. The process has no capabilities.
         runAsUser: 0
