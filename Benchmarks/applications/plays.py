@@ -213,7 +213,7 @@ def with_censuses(played: Round, applications: list[Application], owners: list[i
 def play_round(stage: Stage, applications: list[Application], number: int) -> Round:
     fleet, job = stage.fleet, stage.job
     prepare(fleet, applications, number)
-    owners = article_owners(fleet, applications)
+    owners = article_owners(fleet, applications) if job.way == Way.name else []
     fleet.take_counts()
     pages: list[Page] = []
     with visiting(applications, job.load, f"{job.play} {number}", pages):

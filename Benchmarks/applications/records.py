@@ -99,7 +99,7 @@ class Round:
     way: str = "list"
     #: The number of objects that were cached in an old version at the end, by application.
     stale_objects: dict[str, int] = field(default_factory=dict)
-    #: The number of Django's untouched articles that the victim owned. It is known only for Kiln.
+    #: The number of Django's untouched articles that the victim owned. It is counted only for Kiln's server list.
     unchanged_items: int = 0
     #: The number of Django's untouched articles, of any owner, that were missing at the end.
     unchanged_items_lost: int = 0

@@ -4,7 +4,6 @@ import http.client
 import json
 import random
 import signal
-import subprocess
 import sys
 import threading
 import time
@@ -70,9 +69,8 @@ class Gunicorn(WebServer):
         self.process.send_signal(signal.SIGHUP)
         wait_until(lambda: not self._workers() & previous, "gunicorn's previous workers have exited", 60)
 
-    def _workers(self) -> set[bytes]:
-        command = ["pgrep", "--parent", str(self.process.pid)]
-        return set(subprocess.run(command, stdout=subprocess.PIPE, check=False).stdout.split())
+    def _workers(self) -> set[str]:
+        return set(Path(f"/proc/{self.process.pid}/task/{self.process.pid}/children").read_text().split())
 
 
 def php_worker(port: int, directory: Path, *arguments: str, **variables: str) -> WebServer:
