@@ -140,6 +140,9 @@ def play_all(jobs: list[Job], processes: int) -> list[Round]:
     with multiprocessing.get_context("fork").Pool(min(processes, len(jobs)), stop_on_first_signal) as pool:
         longest_first = sorted(jobs, key=lambda job: -len(job.rounds))
         played = [one for rounds in pool.imap_unordered(run, longest_first) for one in rounds]
+        # An idle worker can miss the SIGTERM that ends the block, and would then be awaited forever.
+        pool.close()
+        pool.join()
     return sorted(played, key=lambda one: (list(PLAYS).index(one.play), one.servers, one.number))
 
 

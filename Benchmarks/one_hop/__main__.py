@@ -63,6 +63,9 @@ def main() -> None:
         sys.exit("none of these plays uses one of these clients")
     with multiprocessing.get_context("fork").Pool(min(options.jobs, len(jobs)), stop_on_first_signal) as pool:
         verdicts = [verdict for some in pool.imap(run, jobs) for verdict in some]
+        # An idle worker can miss the SIGTERM that ends the block, and would then be awaited forever.
+        pool.close()
+        pool.join()
     if options.markdown:
         options.markdown.write_text(page(options, verdicts))
     conclude("one_hop", options, {}, verdicts)
