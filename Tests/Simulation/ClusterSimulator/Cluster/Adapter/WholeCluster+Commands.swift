@@ -208,7 +208,10 @@ extension WholeCluster {
             loop.router.execute(
                 $0, of: &end.routing, notBefore: notBefore, in: &shard.shard, reply: &loop.reply)
         }
-        try judge(hotReply: hotReply, as: .hotReads, against: start, of: operation, loop)
+        // A read that may start a fill waits for another client's write, which a hit need not do.
+        if execution.hasRun || operation.isPlainRead {
+            try judge(hotReply: hotReply, as: .hotReads, against: start, of: operation, loop)
+        }
         if execution.hasRun {
             let reply = Array(loop.reply.bytes.unsafeBytes[start...])
             let seen = ClusterExecution(since: snapshot, in: &shard.shard, reply: reply)
