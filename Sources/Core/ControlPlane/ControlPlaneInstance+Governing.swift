@@ -15,10 +15,8 @@ extension ControlPlaneInstance {
         guard !decidesNothing else { return }
         // Check an idle cluster only occasionally, because checking on every tick would dominate
         // the leader's CPU time.
-        guard let look = leaderState, now >= look.nextLook || look.governedIndex != appliedIndex
-        else {
-            return
-        }
+        guard now >= leaderState?.nextLook ?? now || leaderState?.governedIndex != appliedIndex
+        else { return }
         leaderState?.nextLook = now.advanced(by: .milliseconds(settings.lookMilliseconds))
         leaderState?.governedIndex = appliedIndex
         noteAbsentVoters(at: now)
@@ -156,10 +154,7 @@ extension ControlPlaneInstance {
             return nil
         }
         for known in [swim.myself] + swim.members where known.status == .alive {
-            guard known.metadata.isNear == ofNear, var member = Member(known),
-                mayArrive(known, at: now),
-                !waitsForVote(known, topology, at: now)
-            else { continue }
+            guard known.metadata.isNear == ofNear, var member = Member(known) else { continue }
             member.weight = weight(of: member, topology)
             member.heirOf = heritage(of: member, topology)
             // An outdated table may not show that this node's address must forget its items first.
@@ -178,6 +173,10 @@ extension ControlPlaneInstance {
                 {
                     continue
                 }
+            }
+            // These checks take longest, so they follow those that skip the unchanged members.
+            guard mayArrive(known, at: now), !waitsForVote(known, topology, at: now) else {
+                continue
             }
             // Proposing a refused member over and over would starve all other changes.
             guard leaderState?.refused.contains(member) != true else { continue }
