@@ -43,6 +43,18 @@ extension ControlPlaneInstance {
         send(.leaseRequest(request), to: leader, &effects)
     }
 
+    /// Asks for the lease now if that would be due before the next heartbeat.
+    ///
+    /// This saves a wakeup on both nodes. The answer needs the next heartbeat round in any case.
+    mutating func askForLeaseWithHeartbeat(at now: Instant, _ effects: inout [Effect]) {
+        let next = now.advanced(by: .milliseconds(settings.raft.heartbeatMilliseconds))
+        guard askAt < next, settled.epoch >= installedEpoch else { return }
+        askAt = now
+        askForLeaseIfDue(at: now, &effects)
+        // Four heartbeats take slightly longer than the interval, so let the fourth arrive first.
+        askAt = askAt.advanced(by: .milliseconds(10))
+    }
+
     /// The latest epoch whose newly assigned arcs this node may serve.
     ///
     /// Up to this epoch, the previous owners have stopped serving, and this node's shards issue

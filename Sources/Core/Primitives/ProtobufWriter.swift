@@ -64,7 +64,8 @@ public struct ProtobufWriter: Sendable {
     }
 
     /// Writes a `bytes` field, even if it is empty.
-    public mutating func presentBytes(_ value: some Collection<UInt8>, field: Int) {
+    @_specialize(where Bytes == [UInt8])
+    public mutating func presentBytes<Bytes: Collection<UInt8>>(_ value: Bytes, field: Int) {
         key(field, .lengthDelimited)
         append(varint: UInt64(value.count))
         bytes.append(contentsOf: value)

@@ -282,6 +282,7 @@ extension ControlPlaneInstance {
             }
             extendHistory(by: inner)
             stepRaft(.received(inner, from: message.sender), at: now, &effects)
+            if case .heartbeat = inner.body { askForLeaseWithHeartbeat(at: now, &effects) }
         case .leaseRequest(let request):
             guard request.bootID == message.bootID else { return }
             receive(request, from: message.sender, at: now, &effects)

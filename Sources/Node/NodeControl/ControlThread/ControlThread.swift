@@ -16,7 +16,7 @@ internal import TLS
 final class ControlThread {
     /// The tick interval while work is in flight; a deadline may cause an earlier tick.
     static let tickNanoseconds: Int64 = 20_000_000
-    /// The interval of periodic maintenance, which includes a tick.
+    /// The interval of periodic maintenance, which includes a tick unless the node rests.
     ///
     /// Maintenance runs within this range if the thread is awake anyway. Raft's heartbeats arrive
     /// every 100 ms, so it rarely needs a wakeup of its own.
@@ -130,7 +130,8 @@ final class ControlThread {
     }
 
     private func turn(_ events: UnsafeMutablePointer<epoll_event>) {
-        let left = verbs.isEmpty ? max(0, nextTick.nanoseconds - node.clock.now.nanoseconds) : 0
+        let due = min(nextTick.nanoseconds, last.care.nanoseconds + Self.careNanoseconds.upperBound)
+        let left = verbs.isEmpty ? max(0, due - node.clock.now.nanoseconds) : 0
         let ready = epoll_wait(
             epoll, events, Int32(Self.eventLimit), Int32((left + 999_999) / 1_000_000))
         now = node.clock.now
@@ -143,23 +144,25 @@ final class ControlThread {
         answerVerb()
         // Tick only after handling the input that arrived while the thread was not running.
         let isCareDue = now.nanoseconds - last.care.nanoseconds >= Self.careNanoseconds.lowerBound
-        guard isCareDue || now >= nextTick else {
-            // The input may have brought the deadline forward.
-            nextTick = min(nextTick, deadline)
-            return
+        let isResting = isCareDue && node.isResting
+        // At rest the control plane needs only the ticks that it asks for.
+        let isTickDue = now >= nextTick || isCareDue && !isResting
+        if isTickDue {
+            step(.tick)
+            endRecall()
         }
-        step(.tick)
-        endRecall()
-        if isCareDue { care() }
-        nextTick = deadline
+        if isCareDue { care(isResting: isResting) }
+        // Input moves deadlines both ways, but must not postpone the tick of work in flight.
+        let (time, isIdle) = deadline
+        nextTick = isTickDue || isIdle ? time : min(nextTick, time)
     }
 
     /// Watches the event loops and links, and exchanges reports with the rest of the node.
-    private func care() {
+    private func care(isResting: Bool) {
         last.care = now
         watchLoops()
         expireLinks()
-        if node.isResting, now.nanoseconds - last.reports.nanoseconds < Self.restNanoseconds {
+        if isResting, now.nanoseconds - last.reports.nanoseconds < Self.restNanoseconds {
             return
         }
         last.reports = now
@@ -179,13 +182,12 @@ final class ControlThread {
     }
 
     /// The time of the next tick: soon while anything is in flight, late otherwise.
-    private var deadline: Instant {
+    private var deadline: (time: Instant, isIdle: Bool) {
         let (next, probe) = Self.deadlines(&instance)
         let isIdle = next > now && !tables.isBusy
         let soonest = now.advanced(by: .nanoseconds(Self.shortestTickNanoseconds))
-        let care = Instant(nanoseconds: last.care.nanoseconds + Self.careNanoseconds.upperBound)
         let work = isIdle ? next : now.advanced(by: .nanoseconds(Self.tickNanoseconds))
-        return max(soonest, min(care, work, probe))
+        return (max(soonest, min(work, probe)), isIdle)
     }
 
     /// Returns the next deadlines of the control plane and of its SWIM instance.
