@@ -55,11 +55,13 @@ import Testing
         let bench = try nearBench(members: 3)
         let other = Bench.member(2).id
         bench.router.broadcast([1])
-        #expect(bench.router.link(to: other) == nil)
+        let before = bench.router.link(to: other)
+        #expect(before == nil)
         bench.router.sendMessage([2], to: other)
         bench.router.sendMessage([3], to: other)
         bench.turn()
-        let link = try #require(bench.router.link(to: other))
+        let found = bench.router.link(to: other)
+        let link = try #require(found)
         bench.open(link: link)
         let sent = Bench.frames(in: Array(bench.outputs[link].buffer.bytes.unsafeBytes))
         #expect(sent.map(\.payload) == [[2], [3]])
@@ -74,7 +76,8 @@ import Testing
         let other = Bench.member(2).id
         for _ in 0...Forwarder.waitingMessageLimit { bench.router.sendMessage([1], to: other) }
         bench.turn()
-        let link = try #require(bench.router.link(to: other))
+        let found = bench.router.link(to: other)
+        let link = try #require(found)
         bench.open(link: link)
         let sent = Bench.frames(in: Array(bench.outputs[link].buffer.bytes.unsafeBytes))
         #expect(sent.count == Forwarder.waitingMessageLimit)
