@@ -95,7 +95,8 @@ def idle(options, flags):
     start = time.perf_counter()
     with Server("idle", options.ours, memory_mb=64, extra=flags) as server:
         ready = time.perf_counter() - start
-        time.sleep(2)
+        # A node unmaps its unused code in each of its first ten seconds.
+        time.sleep(12)
         before = thread_seconds(server.pid, "")
         time.sleep(IDLE_SECONDS)
         status = Path(f"/proc/{server.pid}/status").read_text()
