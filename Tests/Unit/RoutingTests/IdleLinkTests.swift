@@ -55,7 +55,8 @@ import Testing
         let bench = try nearBench(members: 3)
         let other = Bench.member(2).id
         bench.router.broadcast([1])
-        #expect(bench.router.link(to: other) == nil)
+        let before = bench.router.link(to: other)
+        #expect(before == nil)
         bench.router.sendMessage([2], to: other)
         bench.router.sendMessage([3], to: other)
         bench.turn()
