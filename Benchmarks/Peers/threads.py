@@ -98,11 +98,11 @@ def main() -> None:
     cases = [case for threads in options.threads for case in measure(threads, options)]
     rows = [cases[start : start + len(LOADS)] for start in range(0, len(cases), len(LOADS))]
     table = show_table(["-t", "pipeline", *LOADS], [[row[0].threads, row[0].depth, *map(cell, row)] for row in rows])
-    method = f"""Figures are Kiln's CPU microseconds per request, and in brackets their ratio to memcached's. Each is the
-        median of {options.rounds} runs of {options.seconds:g} s, with new servers that are measured in turn. Values have
-        100 bytes, and "many keys" are {MANY_KEYS:,}. The servers share all cores with the load generators
-        ({options.generators}, with {CONNECTIONS} connections in all), so no more threads contend at once than the machine
-        has cores."""
+    method = f"""Figures are Kiln's CPU microseconds per request, and in brackets their ratio to memcached's. Each is
+        the median of {options.rounds} runs of {options.seconds:g} s, with new servers that are measured in turn. Values
+        have 100 bytes, and "many keys" are {MANY_KEYS:,}. The servers share all cores with the load generators
+        ({options.generators}, with {CONNECTIONS} connections in all), so no more threads contend at once than the
+        machine has cores."""
     targets = verdicts(cases)
     write_page(options, "Threads and one hot key", [method, table], targets)
     conclude("threads", options, [vars(case) for case in cases], targets)

@@ -5,11 +5,11 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 
 import pytest
-from test_soft_answers import KEYS, figure, stored_on
 
 from blackbox.cluster import Cluster, Node
 from blackbox.pausing import pause, resume
 from blackbox.waiting import wait_until
+from test_soft_answers import KEYS, figure, stored_on
 
 
 @contextmanager

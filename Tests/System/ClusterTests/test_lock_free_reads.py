@@ -4,13 +4,13 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 
 import pytest
-from test_near_region import NEAR, NearCluster
 
 from blackbox import binary
 from blackbox.cluster import run_kiln
 from blackbox.servers import Server
 from blackbox.waiting import wait_until
 from blackbox.wire import Connection
+from test_near_region import NEAR, NearCluster
 
 LOOPS = 2
 

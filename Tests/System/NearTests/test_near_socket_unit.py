@@ -8,6 +8,7 @@ from pathlib import Path
 
 from blackbox.cluster import Cluster, run_kiln
 from blackbox.servers import kiln_binary
+from blackbox.waiting import wait_until
 from blackbox.wire import Connection
 
 
@@ -39,6 +40,7 @@ def test_clients_wait_through_a_crash_and_the_socket_outlives_restarts_and_a_sto
             waiting.send(b"mg session v\r\n")
             with activated(held, path, peer):
                 assert waiting.read_until(b"Ann\r\n") == b"VA 3\r\nAnn\r\n"
+                wait_until(lambda: waiting.statistics("cluster")["cluster_serve_lease_ms"] != "0", "it has a lease")
                 done = run_kiln("restart", "--server", str(path))
                 assert done.returncode == 0, done
                 assert waiting.get(b"session") == b"Ann" and waiting.get(b"page") is None

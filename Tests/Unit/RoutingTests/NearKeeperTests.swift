@@ -192,6 +192,17 @@ import Testing
         #expect(read(0) == nil)
     }
 
+    @Test("a process that the table does not list yet asks for no read lease")
+    func waitsForAdmission() throws {
+        var members = bench.table.topology.members
+        members[bench.place(0)].bootID = 2
+        try bench.install(bench.table.topology.changing(members: members))
+        bench.host.lease.end = bench.now
+        _ = try bench.messages(1)
+        bench.pass(milliseconds: 400)
+        #expect(try bench.messages(1).isEmpty)
+    }
+
     @Test("an invalidation removes the copy and reports its reads")
     func reportsReads() throws {
         try hold()

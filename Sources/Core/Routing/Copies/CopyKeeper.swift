@@ -212,6 +212,11 @@ struct CopyKeeper: ~Copyable {
     private mutating func sendRenewals(bootID: UInt64, _ forwarder: inout Forwarder) {
         guard let table = forwarder.table, case let now = forwarder.now else { return }
         nextRenewal = now.advanced(by: .nanoseconds(ReadSessions.renewalInterval))
+        // Owners cannot send invalidations to a near node's process until the table lists it.
+        guard
+            near == nil || now < host.lease.end
+                || table.topology.lists(forwarder.id, bootID: bootID)
+        else { return }
         for (place, member) in table.topology.members.enumerated() {
             // A near node keeps a lease with every owner, so that any second read can fetch.
             let cell = near?.directory(at: place, forwarder.links)?.cell

@@ -48,7 +48,7 @@ extension ControlThread {
     /// Logs that the node is serving, or what it is waiting for.
     func reportStart() {
         guard !start.isOver, cluster.isAnnounced.load(ordering: .acquiring) else { return }
-        guard now >= instance.lease.end else {
+        guard now >= instance.lease.end, !instance.mayForwardBeforeAdmission else {
             start.isOver = true
             return node.beginServing()
         }
