@@ -19,7 +19,7 @@ import Testing
             bench.command(text), bench.key(in: text), bench.connect(isPeer: isPeer)
         )
         return bench.router.chooseRoute(
-            command, key.span.bytes, KeyHash(of: key.span.bytes), place, isAlone: true,
+            [command], key.span.bytes, KeyHash(of: key.span.bytes), place, isAlone: true,
             of: connection)
     }
 

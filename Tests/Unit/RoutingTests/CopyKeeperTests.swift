@@ -30,7 +30,7 @@ import Testing
             bench.command("get \(key)\r\n"), bench.place(bench.owner(of: key) ?? 0)
         )
         return bench.router.chooseRoute(
-            command, bytes.span.bytes, hash, .other(place), isAlone: isAlone, of: connection)
+            [command], bytes.span.bytes, hash, .other(place), isAlone: isAlone, of: connection)
     }
 
     /// The members that six reads go to.
@@ -67,7 +67,7 @@ import Testing
         let (command, owner) = (bench.command("get \(key)\r\n"), bench.place(1))
         return Array(key.utf8).withUnsafeBytes {
             bench.router.route(
-                command, $0, bench.hash(key), .other(owner), isAlone: true, of: &handle)
+                [command], $0, bench.hash(key), .other(owner), isAlone: true, of: &handle)
         }
     }
 

@@ -301,7 +301,7 @@ import Testing
         try bench.install(members: [1, 2])
         let (text, hash) = ("delete \(key)\r\n", bench.hash(key))
         let route = bench.router.chooseRoute(
-            bench.command(text), Array(key.utf8).span.bytes, hash, place(), isAlone: true,
+            [bench.command(text)], Array(key.utf8).span.bytes, hash, place(), isAlone: true,
             of: client)
         #expect(route == .member(2, isToHolder: false))
     }
@@ -489,7 +489,7 @@ import Testing
         let waits = routes.map { line in
             pass(1_000)
             let route = bench.router.chooseRoute(
-                bench.command(line + "\r\n"), Array("k".utf8).span.bytes, bench.hash("k"),
+                [bench.command(line + "\r\n")], Array("k".utf8).span.bytes, bench.hash("k"),
                 .withheld,
                 isAlone: true, of: client)
             return route != .refused(.withheld)

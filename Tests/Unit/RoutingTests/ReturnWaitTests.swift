@@ -23,7 +23,7 @@ import Testing
         let (command, place) = (bench.command(text), bench.place(text, of: connection))
         var handle = bench.handle(connection)
         _ = Array(key.utf8).withUnsafeBytes {
-            bench.router.route(command, $0, bench.hash(key), place, isAlone: true, of: &handle)
+            bench.router.route([command], $0, bench.hash(key), place, isAlone: true, of: &handle)
         }
         return bench.router.isPaused(connection, for: .arcs)
     }

@@ -128,7 +128,7 @@ extension ClusterRouter {
         let write = PeerCommand(command.verb, hash, ForwardFailure(command))
         let queued = connection.queue
         let route = place.map {
-            chooseRoute(command, key.span.bytes, hash, $0, isAlone: false, of: queued)
+            chooseRoute([command], key.span.bytes, hash, $0, isAlone: false, of: queued)
         }
         guard case .member(let owner, _)? = route else {
             if let head {
@@ -176,7 +176,7 @@ extension ClusterRouter {
             // With soft answers, the deletion is owed if the key has no owner now.
             guard replaces, !connection.isPeer, place.isElsewhere || forwarder.outages.isEnabled,
                 case .member(let owner, _) = chooseRoute(
-                    command, key.bytes, hash, place, isAlone: false, of: connection.queue)
+                    [command], key.bytes, hash, place, isAlone: false, of: connection.queue)
             else { return nil }
             let queue = queue(of: &connection)
             Command.quietDeletion(of: key).withUnsafeBytes {

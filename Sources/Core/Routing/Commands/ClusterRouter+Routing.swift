@@ -36,7 +36,7 @@ extension ClusterRouter {
     /// - Returns: The route to dispatch the command with, or nil if the connection is paused. The
     ///   caller must then leave the command in the connection's input.
     public mutating func route(
-        _ command: borrowing Command, _ key: UnsafeRawBufferPointer, _ hash: KeyHash,
+        _ command: UnsafePointer<Command>, _ key: UnsafeRawBufferPointer, _ hash: KeyHash,
         _ place: KeyPlace, isAlone: Bool, of connection: inout RoutedConnection
     ) -> KeyRoute? {
         if case .paused = place { return nil }
@@ -46,7 +46,8 @@ extension ClusterRouter {
         switch route {
         case .refused: return route
         case .member(let member, _):
-            return admit(to: member, isRead: command.verb.mayReturnValue, &connection) ? route : nil
+            return admit(to: member, isRead: command.pointee.verb.mayReturnValue, &connection)
+                ? route : nil
         case .copy(let held):
             guard !connection.isPeer else { return route }
             // Looking for the copy takes a lock, so do that only if a miss could not be forwarded.
@@ -76,30 +77,40 @@ extension ClusterRouter {
     /// Returns a command's route, without admitting it.
     @inline(__always)
     mutating func chooseRoute(
-        _ command: borrowing Command, _ key: RawSpan, _ hash: KeyHash, _ place: KeyPlace,
+        _ command: UnsafePointer<Command>, _ key: RawSpan, _ hash: KeyHash, _ place: KeyPlace,
         isAlone: Bool, of connection: ConnectionNumber?
     ) -> KeyRoute {
         guard let gate else { return .refused(place.refusal) }
-        if place.isElsewhere, command.isAnsweredByCopy,
+        if place.isElsewhere, command.pointee.isAnsweredByCopy,
             let held = copies.heldKey(key, hash, place, gate),
             routed.isCalm(Int(held.owner)) || !forwarder.links.isHeld(at: Int(held.owner))
         {
             return .copy(held)
         }
         if case .other(let owner) = place {
-            guard isAlone, !copies.roles.isEmpty, command.isCopyRead,
+            guard isAlone, !copies.roles.isEmpty, command.pointee.isCopyRead,
                 connection.map({ replies.mayAskHolder(hash, of: $0) }) != false
             else { return .member(owner, isToHolder: false) }
             let reader = copies.reader(of: key, hash, ownedBy: owner, gate, forwarder)
             return .member(reader, isToHolder: reader != owner)
         }
+        return ownRoute(command, place, gate, of: connection)
+    }
+
+    /// Returns the route of a command whose key this node may not serve now, and no other either.
+    @inline(never)
+    private mutating func ownRoute(
+        _ command: UnsafePointer<Command>, _ place: KeyPlace,
+        _ gate: UnsafeMutablePointer<ServeGate>,
+        of connection: ConnectionNumber?
+    ) -> KeyRoute {
         // A write waits until this node may serve its key, whereas a read misses at once.
-        guard ForwardFailure(command).isOfChange, !replies.isPeer(connection) else {
+        guard ForwardFailure(command.pointee).isOfChange, !replies.isPeer(connection) else {
             return .refused(place.refusal)
         }
         // A node that is not a member, but owes a delete, stands for itself after the last member.
         let own = gate.pointee.table.ownIndex ?? gate.pointee.table.topology.members.count
-        if place == .withheld, forwarder.outages.admits(command, at: now.instant) {
+        if place == .withheld, forwarder.outages.admits(command.pointee, at: now.instant) {
             return .member(own, isToHolder: false)
         }
         return place == .unsettled ? .member(own, isToHolder: false) : .refused(place.refusal)

@@ -45,11 +45,16 @@ struct LoopOutages {
 
     /// Returns true if commands on a key must wait for an owed delete.
     @inline(__always)
-    func owes(_ hash: KeyHash) -> Bool { isOwing && isInLedger(hash) }
+    func owes(_ hash: KeyHash) -> Bool {
+        isOwing && (isReopening || Self.isInLedger(hash, seen, host))
+    }
 
+    // An instance method would make every caller copy the whole struct, even if nothing is owed.
     @inline(never)
-    private func isInLedger(_ hash: KeyHash) -> Bool {
-        if isReopening || seen.hashes.contains(hash) { return true }
+    private static func isInLedger(_ hash: KeyHash, _ seen: OwedKeys, _ host: any RouterHost)
+        -> Bool
+    {
+        if seen.hashes.contains(hash) { return true }
         guard host.useOutageLedger({ $0.contains(hash) }) else { return false }
         seen.hashes.insert(hash)
         return true

@@ -23,7 +23,7 @@ extension DataLoop {
     ) -> KeyRoute? {
         let connection = windows[window].connection
         let route = router.route(
-            batch.commands[slot], key, hash, place, isAlone: line == 0..<windows[window].count,
+            batch.commands + slot, key, hash, place, isAlone: line == 0..<windows[window].count,
             of: &connection.pointee.routing)
         if case nil = route { connection.state.pause() }
         return route

@@ -45,7 +45,7 @@ extension NearStation {
             let place = router.place(command.key, command.hash, isRead: false, isPeer: false)
             guard
                 let route = router.route(
-                    wire.command, command.key, command.hash, place, isAlone: false,
+                    [wire.command], command.key, command.hash, place, isAlone: false,
                     of: &connection),
                 case .answered = router.dispatch(
                     command, route, of: &connection, in: host, region: host.memory.regions.first,

@@ -131,7 +131,8 @@ extension WholeCluster {
         let (wire, isAlone) = (end.wire(of: operation), !isPart && loop.isAlone(end))
         let route = keys[operation.key].withUnsafeBytes {
             loop.router.route(
-                wire.command, $0, hashes[operation.key], place, isAlone: isAlone, of: &end.routing)
+                [wire.command], $0, hashes[operation.key], place, isAlone: isAlone, of: &end.routing
+            )
         }
         guard let route else { return nil }
         return try dispatch(operation, route, isPart: isPart, end, loop)
