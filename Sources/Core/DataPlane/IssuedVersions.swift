@@ -14,7 +14,7 @@ struct IssuedVersions {
 /// A shard's record of the times at which it issued its versions.
 ///
 /// The record is approximate, and never makes an item look newer than it is. The shard must clear
-/// it whenever an item gets a new version without a client's write.
+/// it whenever an old value gets a new version.
 struct WriteTimes {
     /// The shortest time between two marks.
     private static let spacingNanoseconds: Int64 = 10_000_000

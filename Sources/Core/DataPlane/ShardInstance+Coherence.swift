@@ -282,6 +282,7 @@ extension ShardInstance {
 
     /// Removes a copy from storage, unless a client's write has replaced it in the meantime.
     private mutating func drop(_ copy: RemoteCopies.Stored, at now: Instant) {
+        store.endSnapshot(of: copy.hash)
         guard
             let item = store.find(
                 copy.key.span.bytes, hash: copy.hash, at: now, notBefore: .lowest),

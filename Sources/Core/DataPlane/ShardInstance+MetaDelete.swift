@@ -85,6 +85,7 @@ extension ShardInstance {
     ) {
         var attributes = old
         attributes.version = mint()
+        versions.times.removeAll()
         attributes.clientCAS = command.meta.newCAS
         attributes.state.formUnion(.stale)
         attributes.state.subtract(.won)

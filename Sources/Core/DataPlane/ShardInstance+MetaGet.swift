@@ -147,6 +147,7 @@ extension ShardInstance {
             fills.mayBegin(hash, notBefore: max(now.notBefore, store.minVersion), at: now.instant)
         else { return }
         subject.attributes.version = mint()
+        if !subject.attributes.state.contains(.stub) { versions.times.removeAll() }
         subject.attributes.clientCAS = command.meta.newCAS
         subject.attributes.state.subtract(.won)
         subject.wins = isStub

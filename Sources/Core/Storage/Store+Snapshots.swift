@@ -24,7 +24,8 @@ extension Store {
         if !snapshots.isEmpty { snapshots.end(mixedHash(of: layout)) }
     }
 
-    /// Marks the items whose snapshots are in use as much read, since those reads leave no trace.
+    /// Marks the items whose snapshots are in use as frequently read, since those reads leave no
+    /// trace.
     ///
     /// Call this before a series of evictions, which would never end if it were called in between.
     mutating func noteSnapshotReads(at now: Instant) {

@@ -46,6 +46,16 @@ import Testing
         #expect(harness.run("md lock Y500 W\r\n") == "EX\r\n")
     }
 
+    @Test(arguments: ["md old I", "mg old R9999"])
+    func anOldValueWithANewVersionIsNotNewer(command: String) {
+        store("old", seconds: 100)
+        #expect(harness.run("mg old R9999 L200\r\n").contains("W"))
+        harness.advance(seconds: 1)
+        store("other")
+        _ = harness.run(command + "\r\n")
+        #expect(harness.run("md old Y500\r\n") == "HD\r\n")
+    }
+
     @Test func aRestampedItemIsNotNewer() {
         store("old")
         harness.advance(seconds: 1)

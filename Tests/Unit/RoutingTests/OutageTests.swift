@@ -140,6 +140,16 @@ import Testing
         #expect((1_900...2_000).contains(parts(try next(1)).age))
     }
 
+    @Test func anOwedDeleteDoesNotSpareAnotherConnectionsEarlierWrite() throws {
+        bench.forward(set, of: bench.connect(), to: 1)
+        pass(500)
+        bench.forward(set, of: client, to: 1)
+        pass(150)
+        #expect(bench.take(client) == "NOT_STORED\r\n")
+        reply(1, try #require(bench.requests(1).first), "STORED\r\n")
+        #expect(try next(1).text == "md \(key)\r\n")
+    }
+
     @Test func anOwnerOfThePreviousReleaseGetsNoNewFlags() throws {
         var members = bench.table.topology.members
         for index in members.indices { members[index].protocolVersion = PeerVersions.oldest }

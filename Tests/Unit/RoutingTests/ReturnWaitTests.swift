@@ -49,10 +49,11 @@ import Testing
         #expect(waits(own))
     }
 
-    @Test func clientsThatKeptAskingGetTheirMissesAtOnce() {
-        for _ in 0..<10 {
+    @Test func clientsThatKeptAskingForAnyKeyGetTheirMissesAtOnce() throws {
+        let other = try bench.key(of: 1)
+        for key in [own, other, other, other, own] {
             bench.pass(milliseconds: 500)
-            #expect(!waits(own))
+            #expect(!waits(key))
         }
     }
 }

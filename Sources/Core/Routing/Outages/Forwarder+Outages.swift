@@ -15,6 +15,19 @@ extension Forwarder {
         return isHeld
     }
 
+    /// Returns the time until which a write of a key that this loop has sent can still be executed.
+    ///
+    /// That is the current time if none is in flight.
+    func endOfWrites(to hash: KeyHash) -> Instant {
+        var end = now
+        for number in links.active {
+            links[number]?.pointee.state.open?.pointee.forEach {
+                if $0.hash == hash && $0.line >= 0 { end = max(end, $0.deadline) }
+            }
+        }
+        return end
+    }
+
     /// Handles a request that was sent and will get no reply.
     mutating func lose(_ request: PendingRequest, on link: UnsafeMutablePointer<Link>) {
         guard request.line != PendingRequest.owedDelete else {

@@ -116,7 +116,10 @@ struct LoopOutages {
         _ request: PendingRequest, _ answer: SoftAnswer, _ forwarder: inout Forwarder
     ) {
         guard
-            answer.isAdd || deletes.owe(answer.key, answer.target, since: forwarder.now, forwarder),
+            answer.isAdd
+                || deletes.owe(
+                    answer.key, answer.target, since: forwarder.endOfWrites(to: request.hash),
+                    forwarder),
             let text = answer.early,
             host.useOutageLedger({ $0.admitEarlyAnswer() })
         else { return forwarder.fail(request, isKnown: true) }
@@ -135,13 +138,14 @@ struct LoopOutages {
     mutating func disconnect(_ connection: ConnectionNumber, _ forwarder: inout Forwarder) {
         _ = hangUp(connection, isLate: false, &forwarder)
         let retries = forwarder.waits.parked.take(.owner) { $0.request.connection == connection }
-        // An earlier write of the connection may still be on its way to the owner.
+        // An earlier write of the connection may still wait on this node.
         let isAlone = forwarder.replies.connections.find(connection)?.pointee.waitingCount == 1
-        let since = forwarder.now.advanced(
+        let least = forwarder.now.advanced(
             by: .nanoseconds(isAlone ? 0 : PendingRequest.timeoutNanoseconds))
         for retry in retries {
             guard let answer = retry.answer, !answer.isAdd else { continue }
             // The ledger counts an overflow; there is no client left to tell.
+            let since = max(least, forwarder.endOfWrites(to: retry.request.hash))
             _ = deletes.owe(answer.key, answer.target, since: since, forwarder)
         }
     }
@@ -164,7 +168,8 @@ struct LoopOutages {
     {
         guard write.stage == .new else { return write }
         // A write that was sent can be executed until its deadline.
-        let since = write.sent == nil ? forwarder.now : write.request.deadline
+        let others = forwarder.endOfWrites(to: write.request.hash)
+        let since = write.sent == nil ? others : max(others, write.request.deadline)
         guard let answer = write.answer,
             deletes.owe(answer.key, answer.target, since: since, forwarder),
             answer.late != nil

@@ -15,7 +15,7 @@ struct ReturnWait {
 
     /// True from the loss of the serve lease until a while after it is back.
     private(set) var isActive = false
-    /// The last time at which this loop had the lease, or got a command that needed it.
+    /// The last time at which this loop had the lease, or routed a client's command.
     private var lastSign: Instant?
     private var regainedAt: Instant?
     /// The end of the waiting; nil until the first command waits.
@@ -49,15 +49,15 @@ struct ReturnWait {
     mutating func holds(
         _ key: RawSpan, _ hash: KeyHash, _ verdict: ServeGate.Verdict, at now: Instant
     ) -> Bool {
-        switch verdict {
-        case .serve, .stale: return false
-        case .forward: guard formerKeys?.contains(key, hash) == true else { return false }
-        case .withhold, .unsettled: break
-        }
         if end == nil, let lastSign, lastSign.duration(to: now) >= Self.silence {
             end = now.advanced(by: Self.limit)
         }
         lastSign = now
-        return now < end ?? now
+        guard let end, now < end else { return false }
+        return switch verdict {
+        case .serve, .stale: false
+        case .forward: formerKeys?.contains(key, hash) == true
+        case .withhold, .unsettled: true
+        }
     }
 }

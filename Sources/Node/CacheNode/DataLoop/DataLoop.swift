@@ -180,7 +180,10 @@ struct DataLoop: ~Copyable {
         checkForStall(at: now.instant)
         if router.isActive { traffic.beginTurn(&clients, &router) } else { router.idle(at: now) }
         if clients.hasRunnableStream { clients.runStreams(&router) }
-        if !clients.yielded.isEmpty { continueYielded() }
+        if !clients.yielded.isEmpty {
+            ticks.hasWorked = true
+            continueYielded()
+        }
         let connections = windowCount
         processWindows()
         if now.instant >= ticks.next || hasMaintenance { tick() }

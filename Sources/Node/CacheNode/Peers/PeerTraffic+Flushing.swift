@@ -31,6 +31,8 @@ extension PeerTraffic {
         clients.counters.add(.flushCommands, 1)
         if delay > 0 {
             shared.flushes.schedule(after: delay, from: clients.now)
+            // The command may have been read long ago, and a resting node would oversleep.
+            shared.noteWork()
         } else if let cluster = shared.cluster {
             return clients.flush([], in: cluster, connection, isSilent: isSilent, &router)
         } else {

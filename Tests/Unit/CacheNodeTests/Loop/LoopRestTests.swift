@@ -37,6 +37,18 @@ struct LoopRestTests {
         #expect(!loop.ticks.isResting)
     }
 
+    @Test func aDelayedFlushThatWasReadLongAgoEndsTheRest() throws {
+        let loop = try TestLoop()
+        let client = try loop.connect()
+        client.store("big", String(repeating: "x", count: 10_000))
+        client.send(String(repeating: "get big\r\n", count: 1_000) + "flush_all 60\r\n")
+        for _ in 0..<50 { loop.turn() }
+        idle(loop, seconds: 5)
+        try #require(loop.shared.rest.isResting)
+        #expect(client.read().hasSuffix("END\r\nOK\r\n"))
+        #expect(!loop.shared.rest.isResting)
+    }
+
     @Test func aDelayedFlushKeepsTheNodeAwake() throws {
         let loop = try TestLoop()
         #expect(try loop.connect().ask("flush_all 8\r\n") == "OK\r\n")
