@@ -39,7 +39,7 @@ import Testing
         account.load.writeWaits = [.init(holder: NodeID(.max), writes: 0.5, nanoseconds: 1e5)]
         var key = CoherenceMessage.Account.Key([107, 0, 255])
         (key.reads, key.writes, key.hits, key.misses) = (1.5, 2.5, 3.5, 4.5)
-        (key.bytes, key.error, key.clients) = (5.5, 6.5, .max)
+        (key.bytes, key.error, key.clients, key.lockFreeHits) = (5.5, 6.5, .max, 0.5)
         (key.state, key.since, key.isPinned) = ("write-hot", -1, true)
         (key.valueBytes, key.secondsLeft) = (0, 77)
         key.holders = [.init(NodeID(.max), reads: 9.5), .init(NodeID(0), reads: 0)]
@@ -83,6 +83,7 @@ import Testing
               }
               keys {
                 key: "k\\000\\377" reads: 1.5 writes: 2.5 hits: 3.5 misses: 4.5 bytes: 5.5
+                lock_free_hits: 0.5
                 error: 6.5 clients: 18446744073709551615 state: "write-hot" since: -1
                 is_pinned: true value_bytes: 0 seconds_left: 77
                 holders { node: 18446744073709551615 reads: 9.5 } holders {}

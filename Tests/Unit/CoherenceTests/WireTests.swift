@@ -18,7 +18,7 @@ import Testing
     private static let heat = CoherenceMessage.Heat(
         operations: 70_000, bytes: 1e15,
         keys: [
-            .init(key: [1, 0, 255], reads: 400, hits: 399, bytes: 1e12),
+            .init(key: [1, 0, 255], reads: 400, hits: 399, bytes: 1e12, lockFreeHits: 350),
             .init(key: [], reads: 0, hits: 0, bytes: 0),
         ], arcs: [.init(arc: 0, reads: 0), .init(arc: 1 << 31, reads: 9)], tableEpoch: .max)
 

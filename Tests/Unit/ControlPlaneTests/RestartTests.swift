@@ -75,8 +75,9 @@ import Testing
         var cluster = try cluster(["a", "b", "c"])
         cluster.nodes["b"]?.hangsIn = .stopped
         cluster.step(.restart(.prepare), on: "b")
-        cluster.run(milliseconds: 100)
-        #expect(cluster.mayServe("b", since: 0))
+        // The leader's answer comes after its next round of heartbeats.
+        cluster.run(milliseconds: 200)
+        #expect(cluster[name: "b", endsWith: .prepared] && cluster.mayServe("b", since: 0))
         cluster.step(.restart(.stop), on: "b")
         cluster.run(milliseconds: 1_000)
         #expect(cluster[name: "b", endsWith: .enter(.stopped)] && !cluster.mayServe("b", since: 0))
