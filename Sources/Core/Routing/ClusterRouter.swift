@@ -103,7 +103,10 @@ public struct ClusterRouter: ~Copyable {
         handOffs = LoopHandOffs(loop: host.loop, of: host.loops)
     }
 
-    deinit { gate?.deinitialize(count: 1).deallocate() }
+    deinit {
+        gate?.deinitialize(count: 1).deallocate()
+        loopCopies.slots.deallocate()
+    }
 
     // MARK: Effects
 

@@ -71,6 +71,8 @@ struct LoopCopies: ~Copyable {
     @inlinable static var slotCount: Int { 1024 }
 
     /// An open-addressing table in which each slot holds an entry's index plus one, or 0.
+    ///
+    /// The router frees it, because a `deinit` here crashes Swift 6.3's optimiser.
     @usableFromInline let slots: UnsafeMutablePointer<UInt8>
     private var entries: [Entry] = []
     let budget: SnapshotBudget
@@ -85,8 +87,6 @@ struct LoopCopies: ~Copyable {
         slots = .allocate(capacity: Self.slotCount)
         slots.initialize(repeating: 0, count: Self.slotCount)
     }
-
-    deinit { slots.deallocate() }
 
     @inlinable @inline(__always)
     static func home(of hash: KeyHash) -> Int {
