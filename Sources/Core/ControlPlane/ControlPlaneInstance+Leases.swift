@@ -48,7 +48,10 @@ extension ControlPlaneInstance {
     /// This saves a wakeup on both nodes. The answer needs the next heartbeat round in any case.
     mutating func askForLeaseWithHeartbeat(at now: Instant, _ effects: inout [Effect]) {
         let next = now.advanced(by: .milliseconds(settings.raft.heartbeatMilliseconds))
-        guard askAt < next, settled.epoch >= installedEpoch else { return }
+        // A node in a hurry would answer every heartbeat, and each request causes more heartbeats.
+        let isInHurry =
+            settled.epoch < installedEpoch || restart.stage != .serving || !spreading.isEmpty
+        guard askAt < next, !isInHurry else { return }
         askAt = now
         askForLeaseIfDue(at: now, &effects)
         // Four heartbeats take slightly longer than the interval, so let the fourth arrive first.
