@@ -12,7 +12,8 @@ import pytest
 
 from blackbox.cluster import Cluster, Node
 from blackbox.servers import REPOSITORY
-from near_tools import TOY, Near, Region, ServingNearNode, compile_c, load_near, load_toys
+from blackbox.waiting import wait_until
+from near_tools import NO_NODE, TOY, Near, Region, ServingNearNode, compile_c, load_near, load_toys
 
 
 @pytest.fixture(scope="session")
@@ -39,9 +40,13 @@ def attach(built: Path) -> Iterator[Callable[..., Near]]:
     """Opens handles of the C library, and closes them after the test."""
     library, opened = load_near(built / "libkilnnear.so.0"), []
 
-    def attach(*arguments: Path | bytes) -> Near:
-        opened.append(Near(library, *arguments))
-        return opened[-1]
+    def attach(*arguments: Path | bytes, is_answered: bool = True) -> Near:
+        near = Near(library, *arguments)
+        opened.append(near)
+        # Opening waits only 0.1 s for the node's answer, which a busy machine can exceed.
+        if is_answered:
+            wait_until(lambda: near.state() != NO_NODE, "the node has answered")
+        return near
 
     yield attach
     for near in opened:

@@ -92,7 +92,7 @@ def test_reads_are_counted(region: Region, attach: Attach, path: Path) -> None:
 def test_a_node_that_comes_late_goes_and_comes_back_is_found(
     toys: ctypes.CDLL, attach: Attach, path: Path
 ) -> None:
-    near = attach(path)
+    near = attach(path, is_answered=False)
     assert near.state() == NO_NODE and near.get(b"k") == (ASK, b"")
     # Each life has a region of its own. Of another size, it gets other addresses.
     for life, log_bytes in enumerate((1 << 20, 1 << 20, 1 << 16, 1 << 20)):
@@ -124,7 +124,7 @@ def test_a_closed_region_is_left_for_the_next(toys: ctypes.CDLL, attach: Attach,
 def test_more_kinds_of_regions_than_there_are_places_for_end_in_asking(
     toys: ctypes.CDLL, attach: Attach, path: Path
 ) -> None:
-    near = attach(path)
+    near = attach(path, is_answered=False)
     for number in range(17):
         region = Region(toys, log_bytes=4096 * (1 + number))
         region.put(b"k", b"1")
@@ -195,7 +195,7 @@ def test_another_socket_of_that_number_is_left_alone(region: Region, attach: Att
     mine, other = socket.socketpair()
     with mine, other, ToyNode(path, None, answer=lambda _: None) as node:
         before = sockets()
-        near = attach(path)
+        near = attach(path, is_answered=False)
         (ours,) = sockets() - before - {one.fileno() for one in node.connections}
         os.dup2(mine.fileno(), ours)
         other.sendall(b"SERVER_ERROR for the program\r\n")
@@ -252,7 +252,7 @@ def sends_files_that_can_shrink(connection: socket.socket) -> None:
 def test_other_answers_leave_the_socket(attach: Attach, path: Path, answer: Callable, state: int) -> None:
     files = len(os.listdir("/proc/self/fd"))
     with ToyNode(path, None, answer=answer):
-        near = attach(path)
+        near = attach(path, is_answered=False)
         wait_until(lambda: near.state() == state, f"state {state}")
         assert near.get(b"k") == (ASK, b"")
     wait_until(lambda: len(os.listdir("/proc/self/fd")) <= files + 1, "no file is kept")
