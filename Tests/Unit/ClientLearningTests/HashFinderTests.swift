@@ -58,7 +58,7 @@ import Testing
                 rings += 1
                 recognizedRings += found.rules.count
                 #expect(found.rules == [rule] || found == .xxh3, "\(text): \(found.text)")
-            } else if rule.hash == .java || rule.hash == .javaAbs {
+            } else if rule.hash.plain == .java || rule.hash.plain == .javaAbs {
                 // The two differ only in the order of the buckets if the modulus is a power of two.
                 #expect(
                     FunctionFit(found, keys).isExplained.trueShare == 1, "\(text): \(found.text)")

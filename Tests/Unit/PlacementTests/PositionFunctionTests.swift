@@ -11,7 +11,7 @@ import Testing
 
     @Test func recordedChoicesArePredicted() throws {
         let clients = try RecordedClient.all.get()
-        #expect(clients.count == 148)
+        #expect(clients.count == 161)
         for client in clients {
             // Each bucket must have one server. Without weights, that is the one with its index.
             var servers: [UInt64: Int] = [:]

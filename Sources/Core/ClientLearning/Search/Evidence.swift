@@ -14,6 +14,8 @@ struct LabeledKeys {
     private(set) var members: [NodeID] = []
     /// The fraction of the keys that arrived at each member.
     private(set) var shares: [Double] = []
+    /// The number of keys that are not ASCII.
+    private(set) var notASCIICount = 0
 
     init(_ sampled: some Sequence<SampledKey>) {
         var known: [UInt64: Int] = [:]
@@ -25,6 +27,7 @@ struct LabeledKeys {
                 shares.append(0)
             }
             keys.append(key.bytes)
+            if key.bytes.contains(where: { $0 > 127 }) { notASCIICount += 1 }
             labels.append(label)
             shares[label] += 1
         }

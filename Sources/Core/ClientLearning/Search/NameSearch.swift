@@ -74,7 +74,7 @@ struct NameSearch {
     private static func scores(
         of name: String, _ keys: ArraySlice<[UInt8]>, _ rule: ClientRule
     ) -> [Double] {
-        let state = MurmurState(name: name, quotesKeys: rule.hash == .murmur3Bytes)
+        let state = MurmurState(rule.hash, name: name)
         return keys.map {
             Double(state.hash(endingWith: $0.span.bytes.extracting(droppingFirst: rule.skip)))
                 / 0x1p32

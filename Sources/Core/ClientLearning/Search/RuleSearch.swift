@@ -32,7 +32,7 @@ struct RuleSearch {
     /// The rule with the most evidence, however little that is.
     var best: RuleCandidate? {
         var candidates = group.listed.count > 1 ? byMembers : byUnusedBuckets
-        for hash in [ClientHash.murmur3, .murmur3Bytes] {
+        for hash in withVariants([.murmur3, .murmur3Bytes]) {
             candidates +=
                 NameSearch(group: group, blank: rule(hash, .ring), names: names).candidates
         }
@@ -44,11 +44,17 @@ struct RuleSearch {
         if case .rendezvous = rule.reduction {
             return NameSearch.showsOtherServers(rule, group.listedKeys)
         }
-        guard group.listed.count > 1 || !weak.contains(rule.hash) else { return false }
+        guard group.listed.count > 1 || !weak.contains(rule.hash.plain) else { return false }
         // Less is needed once the members have confirmed the hash.
         var selectivity = Selectivity(group)
         return selectivity.test(rule).deviations
             >= (group.listed.count > 1 ? 3 : Selectivity.conclusive)
+    }
+
+    /// Adds the hashes' variants if enough keys are not ASCII; a plain hash wins a tie.
+    private func withVariants(_ hashes: [ClientHash]) -> [ClientHash] {
+        guard group.notASCIICount * 200 > group.count else { return hashes }
+        return hashes + ClientHash.allCases.filter { $0.isVariant && hashes.contains($0.plain) }
     }
 
     private func rule(_ hash: ClientHash, _ reduction: ClientRule.Reduction) -> ClientRule {
@@ -60,7 +66,9 @@ struct RuleSearch {
     }
 
     private var ringRules: [ClientRule] {
-        Self.rings.map { rule($0, .ring) } + [rule(.crc32, buckets: ClientRule.bucketLimit)]
+        withVariants(Self.rings).map { rule($0, .ring) } + [
+            rule(.crc32, buckets: ClientRule.bucketLimit)
+        ]
     }
 
     private func hashes(_ hash: ClientHash, of keys: [[UInt8]]) -> [UInt64] {
@@ -78,7 +86,7 @@ struct RuleSearch {
     /// Candidates whose evidence is that they predict each key's member.
     private var byMembers: [RuleCandidate] {
         var screened: [RuleCandidate] = []
-        for hash in Self.counted {
+        for hash in withVariants(Self.counted) {
             let values = hashes(hash, of: group.keys)
             let tried = (2...Self.serverLimit).map { count in
                 let bits = Evidence.ofBuckets(count, group, count: values.count) {
@@ -94,7 +102,8 @@ struct RuleSearch {
         // also share a node if they belong to one connection, so only one of them is evidence.
         let unrelated = group.withDifferentStems
         let measured = (screened.map(\.rule) + ringRules).map { rule in
-            let used = rule.reduction == .ring && Self.weak.contains(rule.hash) ? unrelated : group
+            let used =
+                rule.reduction == .ring && Self.weak.contains(rule.hash.plain) ? unrelated : group
             return RuleCandidate(rule, bits: rule.evidence(rule.buckets(of: used.keys), used))
         }
         guard var best = measured.max(by: { $0.bits < $1.bits }) else { return [] }
@@ -131,9 +140,9 @@ struct RuleSearch {
 
     /// Candidates whose evidence is that only some of their buckets arrive.
     private var byUnusedBuckets: [RuleCandidate] {
-        let counted = Self.counted.filter { !Self.weak.contains($0) }
+        let counted = withVariants(Self.counted).filter { !Self.weak.contains($0.plain) }
             .flatMap { withGaps($0, Array(2...Self.serverLimit)) }
-        let rings = ringRules.filter { !Self.weak.contains($0.hash) }
+        let rings = ringRules.filter { !Self.weak.contains($0.hash.plain) }
         var selectivity = Selectivity(group)
         return mostSelective(counted + rings, &selectivity).map { [$0] } ?? []
     }

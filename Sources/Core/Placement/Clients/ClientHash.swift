@@ -30,6 +30,38 @@ public enum ClientHash: UInt8, CaseIterable, Sendable {
     /// MurmurHash3 of `b'KEY'`, which is what pymemcache hashes for a key of type `bytes`.
     case murmur3Bytes
 
+    // The variants differ from the hashes above only for unusual keys, chiefly those that are not
+    // ASCII. They are separate hashes because all nodes must give a key the same position.
+
+    /// ``oaat`` of signed bytes, as libmemcached computes it on x86.
+    case oaatSigned
+    /// ``fnv1a64`` of signed bytes, as twemproxy computes it on x86.
+    case fnv1a64Signed
+    /// ``java`` of the key's UTF-16 code units.
+    case javaUTF16
+    /// ``javaAbs`` of the key's UTF-16 code units.
+    case javaAbsUTF16
+    /// ``murmur3`` of the lowest byte of each character, as pymemcache hashes a `str`.
+    case murmur3Text
+    /// ``murmur3Bytes`` with Python's quotes and escapes.
+    case murmur3Escaped
+
+    /// The hash that this one is a variant of, or the hash itself.
+    public var plain: ClientHash {
+        switch self {
+        case .oaatSigned: .oaat
+        case .fnv1a64Signed: .fnv1a64
+        case .javaUTF16: .java
+        case .javaAbsUTF16: .javaAbs
+        case .murmur3Text: .murmur3
+        case .murmur3Escaped: .murmur3Bytes
+        default: self
+        }
+    }
+
+    /// True if the hash is a variant, which Kiln 0.2.0 does not know.
+    public var isVariant: Bool { self != plain }
+
     /// The name in the text form of a rule.
     public var name: String {
         switch self {
@@ -45,6 +77,12 @@ public enum ClientHash: UInt8, CaseIterable, Sendable {
         case .xxh64: "xxh64"
         case .murmur3: "murmur3"
         case .murmur3Bytes: "murmur3bytes"
+        case .oaatSigned: "oaatsigned"
+        case .fnv1a64Signed: "fnv1a64signed"
+        case .javaUTF16: "javautf16"
+        case .javaAbsUTF16: "javaabsutf16"
+        case .murmur3Text: "murmur3text"
+        case .murmur3Escaped: "murmur3escaped"
         }
     }
 
@@ -53,16 +91,21 @@ public enum ClientHash: UInt8, CaseIterable, Sendable {
         switch self {
         case .crc32: return UInt64(Self.crc32(key))
         case .crc15: return UInt64(Self.crc32(key) &>> 16 & 0x7FFF)
-        case .oaat: return UInt64(Self.oneAtATime(key))
+        case .oaat: return UInt64(Self.oneAtATime(key, isSigned: false))
+        case .oaatSigned: return UInt64(Self.oneAtATime(key, isSigned: true))
         case .md5: return UInt64(MD5Digest(of: key).words.a)
         case .md5be31: return UInt64(MD5Digest(of: key).words.a.byteSwapped & 0x7FFF_FFFF)
         case .java: return UInt64(Self.java(key))
         case .javaAbs: return UInt64(Int32(bitPattern: Self.java(key)).magnitude)
+        case .javaUTF16: return UInt64(Self.javaOfText(key))
+        case .javaAbsUTF16: return UInt64(Int32(bitPattern: Self.javaOfText(key)).magnitude)
+        case .fnv1a64Signed:
+            return UInt64(Self.fnv1a(key, basis: 0x8422_2325, prime: 0x1B3, isSigned: true))
         case .fnv1a32: return UInt64(Self.fnv1a(key, basis: 0x811C_9DC5, prime: 0x0100_0193))
         case .fnv1a64: return UInt64(Self.fnv1a(key, basis: 0x8422_2325, prime: 0x1B3))
         case .xxh64: return key.withUnsafeBytes { kiln_xxh64($0.baseAddress, UInt($0.count)) }
-        case .murmur3, .murmur3Bytes:
-            return UInt64(MurmurState(quotesKeys: self == .murmur3Bytes).hash(endingWith: key))
+        case .murmur3, .murmur3Bytes, .murmur3Text, .murmur3Escaped:
+            return UInt64(MurmurState(self).hash(endingWith: key))
         }
     }
 
@@ -108,10 +151,11 @@ extension ClientHash {
         }
     }
 
-    private static func oneAtATime(_ key: RawSpan) -> UInt32 {
+    @inline(__always)
+    private static func oneAtATime(_ key: RawSpan, isSigned: Bool) -> UInt32 {
         var (hash, offset) = (UInt32(0), 0)
         while offset < key.byteCount {
-            hash = (hash &+ key.byte(at: offset)) &* 1_025
+            hash = (hash &+ key.byte(at: offset, isSigned: isSigned)) &* 1_025
             hash ^= hash &>> 6
             offset &+= 1
         }
@@ -129,26 +173,28 @@ extension ClientHash {
         return hash
     }
 
-    private static func fnv1a(_ key: RawSpan, basis: UInt32, prime: UInt32) -> UInt32 {
-        var (hash, offset) = (basis, 0)
+    private static func javaOfText(_ key: RawSpan) -> UInt32 {
+        var (hash, offset) = (UInt32(0), 0)
         while offset < key.byteCount {
-            hash = (hash ^ key.byte(at: offset)) &* prime
-            offset &+= 1
+            var unit = key.character(at: &offset)
+            if unit > 0xFFFF {
+                hash = hash &* 31 &+ 0xD7C0 &+ unit &>> 10
+                unit = 0xDC00 | unit & 0x3FF
+            }
+            hash = hash &* 31 &+ unit
         }
         return hash
     }
-}
 
-extension RawSpan {
-    /// Returns the byte at `offset`, which the caller has checked.
     @inline(__always)
-    func byte(at offset: Int) -> UInt32 {
-        UInt32(unsafeLoad(fromUncheckedByteOffset: offset, as: UInt8.self))
-    }
-
-    /// Returns the four bytes at `offset`, which the caller has checked, as a little-endian number.
-    @inline(__always)
-    func word(at offset: Int) -> UInt32 {
-        UInt32(littleEndian: unsafeLoadUnaligned(fromUncheckedByteOffset: offset, as: UInt32.self))
+    private static func fnv1a(_ key: RawSpan, basis: UInt32, prime: UInt32, isSigned: Bool = false)
+        -> UInt32
+    {
+        var (hash, offset) = (basis, 0)
+        while offset < key.byteCount {
+            hash = (hash ^ key.byte(at: offset, isSigned: isSigned)) &* prime
+            offset &+= 1
+        }
+        return hash
     }
 }

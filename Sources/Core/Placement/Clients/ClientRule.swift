@@ -58,7 +58,7 @@ public struct ClientRule: Hashable, Sendable {
 
     /// The client libraries that are known to hash this way.
     public var libraries: [String] {
-        switch (hash, reduction) {
+        switch (hash.plain, reduction) {
         case (_, .rendezvous): ["pymemcache", "Django"]
         case (.oaat, .modulo): ["pylibmc", "php-memcached", "libmemcached"]
         case (.oaat, .ring): ["PHP sessions", "php-memcached (consistent)", "pylibmc (ketama)"]
@@ -85,13 +85,13 @@ public struct ClientRule: Hashable, Sendable {
         guard (0...prefix.count).contains(skip) else {
             throw .invalidRule("skip must be between 0 and the length of the prefix")
         }
-        let isMurmur = hash == .murmur3 || hash == .murmur3Bytes
+        let isMurmur = hash.plain == .murmur3 || hash.plain == .murmur3Bytes
         switch reduction {
         case .rendezvous(let names):
             guard isMurmur else { throw .invalidRule("rendezvous needs murmur3 or murmur3bytes") }
             try Self.check(names)
         case .ring:
-            guard ![.crc15, .md5be31, .javaAbs, .xxh64].contains(hash), !isMurmur else {
+            guard ![.crc15, .md5be31, .javaAbs, .xxh64].contains(hash.plain), !isMurmur else {
                 throw .invalidRule("\(hash.name) cannot be used with a ring")
             }
         case .modulo(let count), .jump(let count):

@@ -8,23 +8,23 @@ package struct MurmurState: Hashable, Sendable {
     /// The bytes of an incomplete block, the first in the lowest bits.
     private var pending: UInt32 = 0
     private var length: UInt32 = 0
-    private let quotesKeys: Bool
+    private let kind: ClientHash
 
     /// Creates the state after `name` and a hyphen, or the initial state if there is no name.
-    package init(name: String? = nil, quotesKeys: Bool) {
-        self.quotesKeys = quotesKeys
+    package init(_ kind: ClientHash, name: String? = nil) {
+        self.kind = kind
         if let name {
             for byte in name.utf8 { append(UInt32(byte)) }
-            append(UInt32(UInt8(ascii: "-")))
+            append("-")
         }
-        guard quotesKeys else { return }
-        append(UInt32(UInt8(ascii: "b")))
-        append(Self.quote)
+        if kind.plain == .murmur3Bytes { append("b") }
+        if kind == .murmur3Bytes { append("'") }
     }
 
     /// Returns the hash of the text so far, followed by `key`.
     @inline(__always)
     package func hash(endingWith key: RawSpan) -> UInt32 {
+        guard kind == .murmur3 || kind == .murmur3Bytes else { return variantHash(of: key) }
         var (state, offset) = (self, 0)
         let shift = UInt64(length & 3) &* 8
         while offset &+ 4 <= key.byteCount {
@@ -38,14 +38,56 @@ package struct MurmurState: Hashable, Sendable {
             state.append(key.byte(at: offset))
             offset &+= 1
         }
-        if quotesKeys { state.append(Self.quote) }
-        var result = state.hash ^ Self.scrambled(state.pending) ^ state.length
+        if kind == .murmur3Bytes { state.append("'") }
+        return state.result
+    }
+
+    @inline(never)
+    private func variantHash(of key: RawSpan) -> UInt32 {
+        var (state, offset) = (self, 0)
+        if kind == .murmur3Escaped {
+            state.appendEscaped(key)
+        } else {
+            while offset < key.byteCount { state.append(key.character(at: &offset) & 0xFF) }
+        }
+        return state.result
+    }
+
+    /// Appends a key in quotes, as Python prints `bytes` without control characters.
+    private mutating func appendEscaped(_ key: RawSpan) {
+        func has(_ sign: Unicode.Scalar) -> Bool {
+            (0..<key.byteCount).contains { key.byte(at: $0) == sign.value }
+        }
+        let quote: Unicode.Scalar = has("'") && !has("\"") ? "\"" : "'"
+        append(quote)
+        for offset in 0..<key.byteCount {
+            let byte = key.byte(at: offset)
+            if byte > 0x7E || byte == quote.value || byte == UInt8(ascii: "\\") { append("\\") }
+            guard byte > 0x7E else {
+                append(byte)
+                continue
+            }
+            append("x")
+            appendHexadecimal(byte &>> 4)
+            appendHexadecimal(byte & 15)
+        }
+        append(quote)
+    }
+
+    private mutating func appendHexadecimal(_ digit: UInt32) {
+        append(digit &+ UInt32(digit < 10 ? UInt8(ascii: "0") : UInt8(ascii: "a") - 10))
+    }
+
+    @inline(__always)
+    private var result: UInt32 {
+        var result = hash ^ Self.scrambled(pending) ^ length
         result = (result ^ result &>> 16) &* 0x85EB_CA6B
         result = (result ^ result &>> 13) &* 0xC2B2_AE35
         return result ^ result &>> 16
     }
 
-    private static var quote: UInt32 { UInt32(UInt8(ascii: "'")) }
+    @inline(__always)
+    private mutating func append(_ sign: Unicode.Scalar) { append(sign.value) }
 
     @inline(__always)
     private mutating func append(_ byte: UInt32) {

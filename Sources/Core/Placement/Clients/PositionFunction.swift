@@ -76,7 +76,7 @@ public struct PositionFunction: Sendable {
         case .jump: step.kind = .jump
         case .rendezvous(let list):
             step.kind = .rendezvous
-            names += list.map { MurmurState(name: $0, quotesKeys: rule.hash == .murmur3Bytes) }
+            names += list.map { MurmurState(rule.hash, name: $0) }
         }
         prefixes += rule.prefix
         steps.append(step)
