@@ -198,6 +198,19 @@ tests:
       - expr: ALERTS
         eval_time: 50m
         exp_samples: []
+  - name: KilnKeysUnprotected
+    interval: 1m
+    input_series:
+      - {series: 'kiln_keys_unprotected{job="kiln",instance="n1"}', values: '1x20'}
+      - {series: 'kiln_keys_unprotected{job="kiln",instance="n2"}', values: '1x20'}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 10m
+        exp_samples: []
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 16m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="KilnKeysUnprotected",alertstate="firing",job="kiln",severity="warning"}', value: 1}
   - name: KilnDiskFull
     interval: 1m
     input_series:

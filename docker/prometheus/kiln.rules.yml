@@ -86,6 +86,13 @@ groups:
 
   - name: kiln-cluster
     rules:
+      - alert: KilnKeysUnprotected
+        expr: max by (namespace, job) (kiln_keys_unprotected) == 1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Clients of {{ $labels.job }} may read stale values after a node was down"
+          runbook: "`kiln clients` says why, and which `kiln after-outage` setting to choose."
       - alert: KilnNobodyLeads
         expr: max by (namespace, job) (kiln_raft_leader_known) == 0
         for: 15s

@@ -26,8 +26,6 @@ struct ClientModel: Sendable {
     private(set) var proposal: FollowProposal?
     /// True if the last search has found that the keys arrive at one member only.
     private(set) var seesOneMember = false
-    /// True if each key arrives at one member only, whether or not a rule explains which.
-    private(set) var seesSteadyKeys = false
     /// The numbers of keys that were new or had moved since the last fit and the last search.
     private var changes = (fit: 0, search: 0)
     private var searchedKeys = 0
@@ -110,7 +108,6 @@ struct ClientModel: Sendable {
             functions.append(Self.keepingIdleRules(found, of: cluster.function, recent))
             best = Self.best(of: functions + [previous ?? .xxh3], recent, cluster)
         }
-        seesSteadyKeys = keys.arriveAtOneMemberEach
         guard let best else {
             proposal = nil
             if !isFirstSearch { eagerUntil = now }

@@ -1,6 +1,6 @@
 // The leader's part in following the clients: it turns samples into a report, and sometimes into a
 // proposal to adopt.
-internal import Placement
+public import Placement
 public import Primitives
 
 /// Learns how the clients hash and decides when to follow them, as a state machine without I/O.
@@ -14,6 +14,8 @@ public struct ClientObserver: Sendable {
         var hash: KeyHash
         /// The number of requests that it stands for.
         var weight: Double
+        /// The tag of the connection on which it arrived.
+        var connection: UInt8 = 0
     }
 
     /// The result of a step.
@@ -22,6 +24,8 @@ public struct ClientObserver: Sendable {
         public var report: ClientReport
         /// The proposal that the cluster should adopt now, if any.
         public var adoption: FollowProposal?
+        /// The verdict on how clients connect that the cluster should store now, if any.
+        public var routing: ClientRouting?
     }
 
     /// The maximum number of requests used per step, which bounds its time in a large cluster.
@@ -33,6 +37,9 @@ public struct ClientObserver: Sendable {
 
     private var model: ClientModel
     private var policy: FollowPolicy
+    private var routing: RoutingPolicy
+    private var repeated = RepeatedKeys()
+    private var homeCheck = HomeCheck()
     private var fresh = FreshScore()
     private var bestScore = 0.0
     private var verdict = FollowPolicy.Verdict(state: .noTraffic)
@@ -47,6 +54,7 @@ public struct ClientObserver: Sendable {
     public init(_ times: FollowTimes, seed: UInt64) {
         model = ClientModel(times)
         policy = FollowPolicy(times)
+        routing = RoutingPolicy(times)
         random = SeededGenerator(seed: seed)
     }
 
@@ -57,11 +65,13 @@ public struct ClientObserver: Sendable {
         remember(samples, at: now)
         if table != (cluster.function, cluster.homes) {
             table = (cluster.function, cluster.homes)
+            homeCheck = HomeCheck()
             restartScores()
         }
         if let member = cluster.outage {
             // Clients fail over or drop requests now, and did so before the outage was noticed.
             model = ClientModel(policy.times)
+            (repeated, routing) = (RepeatedKeys(), RoutingPolicy(policy.times))
             restartScores()
             verdict = FollowPolicy.Verdict(state: .outage, member: member)
             return Outcome(report: report(cluster, at: now))
@@ -76,11 +86,31 @@ public struct ClientObserver: Sendable {
         } else {
             verdict = FollowPolicy.Verdict(state: .noTraffic)
         }
+        if verdict.state == .following, homeCheck.disagrees { verdict.state = .changing }
         let adoption = verdict.state == .adopting ? model.proposal : nil
-        return Outcome(report: report(cluster, at: now), adoption: adoption)
+        let found = round.isEmpty ? nil : decideRouting(cluster, at: now)
+        return Outcome(report: report(cluster, at: now), adoption: adoption, routing: found)
+    }
+
+    private mutating func decideRouting(_ cluster: ClusterView, at now: Instant) -> ClientRouting? {
+        var hints = RoutingPolicy.Hints(alternations: { [keys = model.keys] in keys.alternations })
+        if let proposal = model.proposal, fresh.samples >= FollowPolicy.leastSamples {
+            (hints.score, hints.coverage) = (fresh.score, proposal.coverage)
+        }
+        let found = routing.decide(repeated, hints, stored: cluster.routing, at: now)
+        return cluster.hasFormerRelease ? nil : found
     }
 
     private mutating func learn(from round: [Request], _ cluster: ClusterView, at now: Instant) {
+        let homes = round.map {
+            cluster.homes.home(at: cluster.function.position(of: $0.key.bytes.span.bytes, $0.hash))
+        }
+        for (request, home) in zip(round, homes) {
+            repeated.add(request, isFollowed: home != nil, at: now)
+        }
+        let agreed = !homeCheck.disagrees
+        homeCheck.add(round, homes: homes)
+        if agreed && homeCheck.disagrees { model.alert(at: now) }
         let before = model.proposal
         if let before { fresh.add(round, before, cluster) }
         if fresh.keys >= 200 { bestScore = max(bestScore, fresh.score) }
@@ -104,7 +134,7 @@ public struct ClientObserver: Sendable {
         latest.removeAll { now >= $0.time.advanced(by: Self.idleTime) }
         for (member, var sample) in samples {
             names[member] = sample.names
-            (sample.keys, sample.names) = ([], [])
+            (sample.keys, sample.connections, sample.names) = ([], [], [])
             latest.removeAll { $0.member == member }
             if latest.count < ClientReport.memberLimit { latest.append((member, sample, now)) }
         }
@@ -118,10 +148,10 @@ public struct ClientObserver: Sendable {
         let round = samples.flatMap { member, sample in
             let keys = sample.keys.prefix(most)
             let weight = Double(max(sample.keyRate, keys.count)) / Double(max(1, keys.count))
-            return keys.map {
+            return keys.enumerated().map { index, key in
                 Request(
-                    key: SampledKey($0, at: member), hash: KeyHash(of: $0.span.bytes),
-                    weight: weight)
+                    key: SampledKey(key, at: member), hash: KeyHash(of: key.span.bytes),
+                    weight: weight, connection: sample.connections.dropFirst(index).first ?? 0)
             }
         }
         return round.shuffled(using: &random)
@@ -141,7 +171,7 @@ public struct ClientObserver: Sendable {
         report.listsOtherServers = model.proposal?.listsOtherServers ?? false
         report.hidesRule =
             verdict.state == .oneNode
-            || model.seesSteadyKeys && [.noRule, .lowScore].contains(verdict.state)
+            || routing.latest.routing == .byKey && [.noRule, .lowScore].contains(verdict.state)
         report.traffic = latest.sorted { $0.member < $1.member }.map { member, sample, _ in
             ClientReport.Traffic(
                 member: member, keyRate: sample.keyRate, forwardedRate: sample.forwardedRate,

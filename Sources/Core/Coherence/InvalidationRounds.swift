@@ -14,9 +14,14 @@ public struct QueuedCommand: Equatable, Sendable {
     public var key: [UInt8]
     /// The time after which the command must not be executed, on the owner's clock.
     public var deadline: Instant
+    /// The epoch before which values are hidden from the command.
+    public var writtenSince: UInt64
 
     /// Creates a waiting command.
-    public init(ticket: UInt64, bytes: [UInt8], key: [UInt8], deadline: Instant) {
+    public init(
+        ticket: UInt64, bytes: [UInt8], key: [UInt8], deadline: Instant, writtenSince: UInt64 = 0
+    ) {
+        self.writtenSince = writtenSince
         self.ticket = ticket
         self.bytes = bytes
         self.key = key

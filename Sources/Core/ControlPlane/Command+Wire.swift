@@ -23,8 +23,16 @@ extension Command {
         case .afterOutage(let setting):
             writer.message(field: 4) { _ in }
             writer.presentVarint(UInt64(setting.rawValue), field: 32)
-        case .forgetItems(let address, let setting):
-            writer.part(WrittenForgetting(address: address, setting: setting), field: 33)
+        case .forgetItems(let address, let setting, let node):
+            let written = WrittenForgetting(address: address, setting: setting, hidingAt: node)
+            writer.part(written, field: 33)
+        // Older releases decode the next two as unpinning an invalid key, which does nothing.
+        case .clientRouting(let routing):
+            writer.presentBytes([], field: 51)
+            writer.presentVarint(UInt64(routing.rawValue), field: 34)
+        case .retire(let node):
+            writer.presentBytes([], field: 51)
+            writer.presentFixed64(node.value, field: 35)
         case .flushPrefixes(let prefixes, let number):
             // Older releases decode this as unpinning an invalid key, which does nothing. That is
             // safe because prefix flushes are refused while any member runs an older release.
@@ -67,7 +75,7 @@ extension Command {
         var reader = ProtobufReader(bytes)
         var command: Command?
         var addresses: [ReportedAddress] = []
-        var (flush, answer): (Command?, Command?)
+        var (aside, answer): (Command?, Command?)
         while let field = try reader.nextField() {
             switch field.number {
             case 1: command = .join(try reader.part(field))
@@ -92,7 +100,7 @@ extension Command {
             case 14:
                 try reader.expectRoom(in: addresses.count, limit: HashRing.memberLimit, field)
                 addresses.append(try reader.part(field))
-            case 15: flush = (try reader.part(field) as Flush).command
+            case 15: aside = (try reader.part(field) as Flush).command
             case 16: answer = .answer(softly: try reader.bool(field))
             case 17:
                 let mode = UInt8(exactly: try reader.varint(field)).flatMap(FollowMode.init)
@@ -105,6 +113,10 @@ extension Command {
                 let code = UInt8(exactly: try reader.varint(field))
                 answer = .afterOutage(code.flatMap { AfterOutage(rawValue: $0) } ?? .keep)
             case 33: command = (try reader.part(field) as WrittenForgetting).command
+            case 34:
+                let routing = UInt8(exactly: try reader.varint(field)).flatMap(ClientRouting.init)
+                aside = .clientRouting(routing ?? .unknown)
+            case 35: aside = .retire(NodeID(try reader.fixed64(field)))
             case 50: command = .pin(try reader.part(field))
             case 51: command = .unpin(try reader.bytes(field, limit: Pin.keyBytes))
             case 55:
@@ -120,7 +132,7 @@ extension Command {
         switch command {
         case .newEpoch where !addresses.isEmpty: self = .tell(addresses)
         case .newEpoch: self = answer ?? command
-        case .unpin([]): self = flush ?? command
+        case .unpin([]): self = aside ?? command
         default: self = command
         }
     }

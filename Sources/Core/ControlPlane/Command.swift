@@ -33,7 +33,13 @@ public enum Command: Equatable, Sendable {
     /// Starts a new epoch with another `--after-outage`.
     case afterOutage(AfterOutage)
     /// Invalidates the items of a client address that has closed or reopened.
-    case forgetItems(ClientAddress, AfterOutage)
+    ///
+    /// The node `hidingAt` has reopened it, and hides all older values from then on.
+    case forgetItems(ClientAddress, AfterOutage, hidingAt: NodeID? = nil)
+    /// Records how clients choose a node, without a new epoch.
+    case clientRouting(ClientRouting)
+    /// Records that an operator is removing a member for good, without a new epoch.
+    case retire(NodeID)
     /// Splits an arc of the ring in two at the given position or key.
     case split(ArcMark)
     /// Splits key ranges, and assigns some of them to other members.

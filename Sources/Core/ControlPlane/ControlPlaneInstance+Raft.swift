@@ -302,6 +302,9 @@ extension ControlPlaneInstance {
             effects.append(.pinsChanged(state.pins.pins))
             effects.append(.happened(.pinChanged(command), time))
         }
+        if case .clientRouting(let routing) = command, state.addresses.routing == routing {
+            effects.append(.happened(.clientRoutingChanged(routing), time))
+        }
         if state.operatorOverrides != overrides, case .steer(let change) = command {
             effects.append(.happened(.steered(change), time))
         }

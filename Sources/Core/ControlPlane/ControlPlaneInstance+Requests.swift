@@ -33,6 +33,8 @@ extension ControlPlaneInstance {
             guard mayFollow(topology) else { return refuse(.notFollowing) }
             command = .follow(function, homes)
         case .afterOutage(let setting): command = .afterOutage(setting)
+        case .clientRouting(let routing): command = .clientRouting(routing)
+        case .retire: command = .retire(id)
         case .split(let mark): command = .split(mark)
         case .replicate(let mark, let replicas): command = .replicate(mark, replicas)
         case .pin(let pin): command = .pin(pin)

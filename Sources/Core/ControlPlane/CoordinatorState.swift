@@ -81,13 +81,16 @@ public struct CoordinatorState: Equatable, Sendable {
             grants: &grants)
     }
 
-    /// Applies a pin or override command; nil for any other command.
+    /// Applies a command that leaves the routing table unchanged; nil for any other command.
     private mutating func applyBesideTable(_ command: Command, _ epoch: UInt64) -> Outcome? {
-        let reason: Outcome.Reason?
+        var reason: Outcome.Reason?
         switch command {
         case .pin(let pin): reason = pins.set(pin)
         case .unpin(let key): reason = pins.remove(key)
         case .steer(let change): reason = operatorOverrides.apply(change)
+        case .clientRouting(let routing) where topology?.followMode != .off:
+            addresses.routing = routing
+        case .retire(let node): addresses.retire(node)
         default: return nil
         }
         return reason.map { .unchanged($0) } ?? .changed(epoch: epoch)
@@ -124,9 +127,10 @@ extension Topology {
         case .beginCrossing(let epoch): return try Relabelling(self).beginning(asOf: epoch)
         case .endCrossing(let epoch): return try Relabelling(self).ending(asOf: epoch)
         case .afterOutage(let setting): return try setting.applied(to: self)
-        case .forgetItems(let address, let setting):
-            return try AddressKeys(of: address.member, in: self)
+        case .forgetItems(let address, let setting, let node):
+            let next = try AddressKeys(of: address.member, in: self)
                 .forgetting(setting, mayReturn: !address.isOpen)
+            return node.map(next.hidingOlderValues) ?? next
         case .split(let mark): return try split(at: mark)
         case .arrange(let change): return try arranged(change)
         case .replicate(let mark, let replicas): return try replicating(mark, on: replicas)
@@ -136,7 +140,7 @@ extension Topology {
         case .endHandOff(let id): return try endingHandOff(id)
         case .abortHandOff(let id): return try abortingHandOff(id)
         case .beginCold(let id): return try startingEmpty(id)
-        case .flushPrefixes, .pin, .unpin, .steer, .lock: return nil
+        case .flushPrefixes, .pin, .unpin, .steer, .lock, .clientRouting, .retire: return nil
         }
     }
 
@@ -168,6 +172,8 @@ extension CoordinatorState {
         writer.fixed64(cluster, field: 1)
         if let topology { writer.bytes(topology.protobuf, field: 2) }
         for address in addresses.entries { writer.part(address, field: 32) }
+        writer.varint(UInt64(addresses.routing.rawValue), field: 34)
+        for node in addresses.retired { writer.presentFixed64(node.value, field: 35) }
         for pin in pins.pins { writer.part(pin, field: 50) }
         for change in operatorOverrides.changes {
             writer.part(WrittenOverride(change), field: 55)
@@ -196,6 +202,10 @@ extension CoordinatorState {
                 case 1: cluster = try reader.fixed64(field)
                 case 2: content = try reader.bytes(field, limit: bytes.count)
                 case 32: addresses.record(try reader.part(field))
+                case 34:
+                    let code = UInt8(exactly: try reader.varint(field))
+                    addresses.routing = code.flatMap(ClientRouting.init) ?? .unknown
+                case 35: addresses.retire(NodeID(try reader.fixed64(field)))
                 // Invalid pins and overrides are dropped.
                 case 50: _ = pins.set(try reader.part(field))
                 case 55:

@@ -42,6 +42,8 @@ public enum Event: Equatable, Sendable {
     case voteGivenUp
     /// A key was pinned or unpinned.
     case pinChanged(Command)
+    /// The cluster has come to another verdict on how its clients connect.
+    case clientRoutingChanged(ClientRouting)
     /// An operator changed a member's drain or weight, or paused or resumed rebalancing.
     case steered(OperatorOverrides.Change)
     /// The items under these prefixes were invalidated.

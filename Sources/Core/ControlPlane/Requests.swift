@@ -25,6 +25,10 @@ public enum Request: Equatable, Sendable {
     case follow(PositionFunction, ClientHomes)
     /// Change which items are forgotten when a node's client address closes or reopens.
     case afterOutage(AfterOutage)
+    /// Record how clients choose a node; every member must support address bounds.
+    case clientRouting(ClientRouting)
+    /// Record that an operator is removing this node for good.
+    case retire
     /// Set the replicas of one of this node's arcs; an empty list removes them.
     case replicate(ArcMark, [NodeID])
     /// Pin a key, so that it has copies regardless of its traffic.

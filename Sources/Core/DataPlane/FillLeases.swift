@@ -384,8 +384,3 @@ public struct FillLeases: Sendable {
         return true
     }
 }
-
-extension Version {
-    /// The ownership epoch.
-    var epoch: UInt64 { value >> Self.counterBits }
-}

@@ -15,6 +15,8 @@ struct HandOffSink {
     let arcs: ArcSet
     /// Returns the lowest valid version of a key, according to the newest routing table.
     let minVersion: @Sendable (RawSpan, KeyHash) -> Version
+    /// The epoch before which some address hides values, which must therefore keep their age.
+    var newestBound: UInt64 = 0
     /// The scan that removes the shard's old items before new ones arrive.
     ///
     /// It is nil until the shard knows which items it may keep.

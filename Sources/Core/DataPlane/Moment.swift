@@ -10,6 +10,8 @@ public struct Moment: Sendable {
     public let clocks: ClockReading
     /// The lowest valid version for the command's key.
     public let notBefore: Version
+    /// The epoch before which values are hidden from the command's address; 0 if none is.
+    public let writtenSince: UInt64
 
     /// The monotonic time.
     @inlinable
@@ -17,8 +19,9 @@ public struct Moment: Sendable {
 
     /// Combines a clock reading with a key's lowest valid version.
     @inlinable
-    public init(_ clocks: ClockReading, notBefore: Version) {
+    public init(_ clocks: ClockReading, notBefore: Version, writtenSince: UInt64 = 0) {
         self.clocks = clocks
+        self.writtenSince = writtenSince
         self.notBefore = notBefore
     }
 }

@@ -25,8 +25,7 @@ extension NearFetch {
         effects: inout [InvalidationRounds.Effect]
     ) {
         let hash = grant.hash
-        let item = shard.store.find(
-            key.span.bytes, hash: hash, at: now.instant, notBefore: now.notBefore)
+        let item = shard.store.find(key.span.bytes, hash, now)
         if let item {
             let attributes = shard.store.attributes(of: item)
             (grant.flags, grant.cas) = (attributes.flags, attributes.cas)

@@ -57,7 +57,9 @@ public struct RestampScan {
         if attributes.state.isLeased || shard.rounds.isKept(hash) {
             attributes.clientCAS = attributes.cas
         }
-        attributes.version = shard.mint()
+        attributes.version = attributes.version.renewed(in: shard.epoch)
+        // An owed delete must not conclude from the counter that the epoch has no value yet.
+        shard.versions.counter += 1
         shard.versions.times.removeAll()
         do {
             try shard.store.setAttributes(item, key, hash: hash, to: attributes, at: now)

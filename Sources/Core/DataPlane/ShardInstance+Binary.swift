@@ -64,7 +64,7 @@ extension ShardInstance {
     private mutating func find(
         forBinary key: RawSpan, _ hash: KeyHash, _ now: Moment
     ) -> RetrievedItem? {
-        guard let found = store.retrieve(key, hash: hash, at: now.instant, notBefore: now.notBefore)
+        guard let found = store.retrieve(key, hash, now)
         else {
             noteFetch(of: nil, key, hash, now)
             return nil

@@ -26,7 +26,9 @@ extension ShardInstance {
         _ command: borrowing Command, _ result: CommandResult, _ key: RawSpan, _ hash: KeyHash,
         _ now: Moment
     ) {
-        if result.outcome == .miss, command.mayChangeItem { removeOutdated(key, hash, now) }
+        if result.outcome == .miss || result.outcome == .notStored, command.mayChangeItem {
+            removeOutdated(key, hash, now)
+        }
         guard command.verb == .metaGet else {
             if fills.isActive || recordsChanges, command.mayChangeItem { didChange(key, hash, now) }
             return
@@ -41,7 +43,7 @@ extension ShardInstance {
     ) -> Bool {
         if metaGet.has("T") || metaGet.has("E") { return true }
         // Other meta gets change an existing item only if they acquire its fill lease.
-        let item = store.find(key, hash: hash, at: now.instant, notBefore: now.notBefore)
+        let item = store.find(key, hash, now)
         return item?.attributes.state.isLeased ?? (metaGet.has("N") || metaGet.has("R"))
     }
 
@@ -60,7 +62,7 @@ extension ShardInstance {
     @inline(never)
     private mutating func reviewFill(_ key: RawSpan, _ hash: KeyHash, _ now: Moment) {
         guard let token = fills.token(of: hash) else { return }
-        if let item = store.find(key, hash: hash, at: now.instant, notBefore: now.notBefore),
+        if let item = store.find(key, hash, now),
             case let attributes = store.attributes(of: item), attributes.state.contains(.won)
         {
             if attributes.cas != token { fills.updateToken(hash, token: attributes.cas) }

@@ -61,7 +61,7 @@ extension ShardInstance {
     private mutating func mayChange(
         _ command: borrowing Command, _ key: RawSpan, _ hash: KeyHash, _ now: Moment
     ) -> Bool {
-        let item = store.find(key, hash: hash, at: now.instant, notBefore: now.notBefore)
+        let item = store.find(key, hash, now)
         guard let item else { return command.mayChangeItem }
         let attributes = store.attributes(of: item)
         switch command.verb {
@@ -272,6 +272,12 @@ extension ShardInstance {
     /// Stops serving and fetching copies of the keys in some arcs, but leaves them in storage.
     mutating func forgetCopies(in arcs: ArcSet) {
         remoteCopies.forget { key, hash in arcs.contains(key, hash) }
+        store.endSnapshots()
+    }
+
+    /// Stops serving and fetching all copies, but leaves them in storage.
+    public mutating func forgetCopies() {
+        remoteCopies.forget { _, _ in true }
         store.endSnapshots()
     }
 

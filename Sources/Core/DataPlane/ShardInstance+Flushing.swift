@@ -135,8 +135,12 @@ extension ShardInstance {
         guard version >= max(sink.minVersion(key, hash), store.minVersion) else { return nil }
         var adjusted = attributes
         adjusted.clientCAS = attributes.cas
-        adjusted.version = mint()
-        return adjusted
+        guard version.writtenEpoch < min(sink.newestBound, epoch) else {
+            adjusted.version = mint()
+            return adjusted
+        }
+        adjusted.version = version.renewed(in: epoch)
+        return store.isFlushed(key, adjusted.version) ? nil : adjusted
     }
 
     /// Does a bounded amount of maintenance; see ``Storage/Store/maintain(at:)``.

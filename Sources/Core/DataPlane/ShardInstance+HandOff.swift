@@ -124,13 +124,17 @@ extension ShardInstance {
         sink = HandOffSink(id, arcs, minVersion: minVersion)
     }
 
-    /// Applies a newer table's lowest valid versions to the items that are still to arrive.
+    /// Applies a newer table's bounds to the items that are still to arrive.
     ///
-    /// An item that the table has invalidated must not get a new version here.
+    /// A new version must not reveal an item that the table has invalidated, or that was written
+    /// before `newestBound`, the latest of its address bounds.
     public mutating func raiseBounds(
-        ofReceiving id: UInt64, to minVersion: @escaping @Sendable (RawSpan, KeyHash) -> Version
+        ofReceiving id: UInt64, newestBound: UInt64 = 0,
+        to minVersion: @escaping @Sendable (RawSpan, KeyHash) -> Version
     ) {
-        if sink?.id == id { sink = sink?.with(minVersion: minVersion) }
+        guard sink?.id == id else { return }
+        sink = sink?.with(minVersion: minVersion)
+        sink?.newestBound = newestBound
     }
 
     /// Starts purging the shard's items in the incoming arcs, except for `kept`, unless the purge

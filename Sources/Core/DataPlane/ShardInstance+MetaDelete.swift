@@ -48,7 +48,8 @@ extension ShardInstance {
         else { return false }
         // A newer item can be an older one that was appended to or incremented, unless none is
         // valid.
-        return item.version > latest && (!meta.isAwaited || latest <= now.notBefore)
+        let start = Version(epoch: now.notBefore.epoch, counter: now.notBefore.epoch)
+        return item.version > latest && (!meta.isAwaited || latest <= start)
     }
 
     /// Returns the item to delete, or counts a miss and returns nil.

@@ -34,7 +34,7 @@ extension ShardInstance {
     public mutating func retrieveMeta(
         key: RawSpan, hash: KeyHash, at now: Moment, reply: inout ReplyBuffer
     ) -> CommandResult? {
-        guard let found = store.retrieve(key, hash: hash, at: now.instant, notBefore: now.notBefore)
+        guard let found = store.retrieve(key, hash, now)
         else {
             noteFetch(of: nil, key, hash, now)
             counters.cmdGet &+= 1

@@ -21,7 +21,7 @@ extension ShardInstance {
         _ verb: Verb, key: RawSpan, hash: KeyHash, exptime: Int64, at now: Moment,
         reply: inout ReplyBuffer
     ) -> CommandResult {
-        guard let found = store.retrieve(key, hash: hash, at: now.instant, notBefore: now.notBefore)
+        guard let found = store.retrieve(key, hash, now)
         else {
             noteFetch(of: nil, key, hash, now)
             return miss(verb, key, hash, now)
@@ -48,7 +48,7 @@ extension ShardInstance {
         _ verb: Verb, key: RawSpan, hash: KeyHash, at now: Moment, reply: inout ReplyBuffer
     ) {
         guard
-            let found = store.retrieve(key, hash: hash, at: now.instant, notBefore: now.notBefore)
+            let found = store.retrieve(key, hash, now)
         else { return }
         appendItem(found, key: key, showsCAS: verb == .gets, reply: &reply)
     }

@@ -30,7 +30,7 @@ extension ShardInstance {
         lease: (session: UInt64, owner: Int32) = (0, 0)
     ) -> ItemSnapshot? {
         guard !watching.contains(.fetchers),
-            let item = store.find(key, hash: hash, at: now.instant, notBefore: now.notBefore),
+            let item = store.find(key, hash, now),
             case let attributes = item.attributes, attributes.state.isSubset(of: .binaryKey),
             let snapshot = store.snapshot(of: item, hash: hash, budget)
         else { return nil }

@@ -145,7 +145,7 @@ extension ShardInstance {
     ) -> Bool {
         // Check `fences` too, because a write without a token clears the token on the item.
         let own =
-            store.find(key, hash: hash, at: now.instant, notBefore: now.notBefore).map {
+            store.find(key, hash, now).map {
                 store.attributes(of: $0).fence
             } ?? 0
         let highest = max(own, fences.highest(hash.value, isOnItem: own > 0))

@@ -131,7 +131,8 @@ public struct ShardInstance: ~Copyable {
     /// - Precondition: `epoch` is higher than the current epoch.
     public mutating func adopt(epoch: UInt64, counter: UInt64 = 0) {
         precondition(epoch > self.epoch, "new epoch \(epoch) must be higher than \(self.epoch)")
-        (versions.epoch, versions.counter) = (epoch, counter)
+        // Lower counters are those of renewed values.
+        (versions.epoch, versions.counter) = (epoch, max(counter, epoch))
     }
 
     /// Returns a new version that is higher than all previous ones.
@@ -204,22 +205,22 @@ extension ShardInstance {
     /// Returns the live item for `key`, which may be an empty placeholder (stub).
     @inline(__always)
     mutating func find(_ key: RawSpan, _ hash: KeyHash, _ now: Moment) -> Item? {
-        let item = store.find(key, hash: hash, at: now.instant, notBefore: now.notBefore)
+        let item = store.find(key, hash, now)
         if item == nil || watching.contains(.fetchers) { noteFetch(of: item, key, hash, now) }
         return item
     }
 
-    /// Removes an item that is invalid under the newest routing table.
+    /// Removes an item that is invalid under the newest routing table, or hidden from the command.
     ///
-    /// Otherwise an event loop that still uses the previous table could find the item after a
-    /// client was told that it does not exist.
+    /// Otherwise an event loop that still uses the previous table, or a client of another address,
+    /// could find the item after a client was told that it does not exist.
     mutating func removeOutdated(_ key: RawSpan, _ hash: KeyHash, _ now: Moment) {
-        guard now.notBefore > store.minVersion else { return }
-        if let item = store.find(key, hash: hash, at: now.instant, notBefore: .lowest),
-            item.attributes.version < now.notBefore
-        {
-            store.remove(item)
-        }
+        guard now.notBefore > store.minVersion || now.writtenSince > 0,
+            let item = store.find(key, hash: hash, at: now.instant, notBefore: .lowest),
+            case let version = item.attributes.version,
+            version < now.notBefore || version.writtenEpoch < now.writtenSince
+        else { return }
+        store.remove(item)
     }
 
     /// Replaces an item's attributes, or removes the item if it has expired or memory is short.
@@ -240,7 +241,7 @@ extension ShardInstance {
 
     /// Removes the item of `key`, if there is one.
     mutating func drop(_ key: RawSpan, _ hash: KeyHash, _ now: Moment) {
-        if let item = store.find(key, hash: hash, at: now.instant, notBefore: now.notBefore) {
+        if let item = store.find(key, hash, now) {
             store.remove(item)
         } else {
             removeOutdated(key, hash, now)

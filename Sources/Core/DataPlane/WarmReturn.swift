@@ -12,17 +12,18 @@ public struct KeptItems: Sendable {
 
     /// The highest epoch among the new versions of the kept items.
     var latestEpoch: UInt64 {
-        groups.map { $0.bound.value >> Version.counterBits }.max() ?? 0
+        groups.map { $0.bound.epoch }.max() ?? 0
     }
 
     /// Returns the version that makes an item valid again, or nil if the item cannot be kept.
     func version(of item: Item, _ key: RawSpan, _ hash: KeyHash) -> Version? {
         let attributes = item.attributes
         guard !attributes.state.isLeased, !changed.contains(hash) else { return nil }
-        return groups.first { group in
+        let group = groups.first { group in
             attributes.version >= group.minVersion && attributes.version < group.bound
                 && group.arcs.contains(key, hash)
-        }?.bound
+        }
+        return group.map { attributes.version.renewed(in: $0.bound.epoch) }
     }
 }
 

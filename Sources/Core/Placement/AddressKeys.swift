@@ -15,23 +15,43 @@ public struct AddressKeys {
         (self.member, self.topology) = (member, topology)
     }
 
+    /// True if clients can have the address in a server list.
+    ///
+    /// A node that no table would accept has served no client.
+    public var mayBeListed: Bool { !member.isNear && (try? member.check()) != nil }
+
     /// True if an outage of the address costs any items under the cluster's setting.
     public var areForgotten: Bool {
         let setting = topology.ring.afterOutage
-        // A node that no table would accept has served no client.
-        guard setting != .keep, !member.isNear, (try? member.check()) != nil else { return false }
+        guard setting != .keep, mayBeListed else { return false }
         guard !topology.placement.clientsComputeOwners else { return member.weight > 0 }
         return setting == .forget || !topology.homeArcs(of: member.id).isEmpty
     }
 
     /// True if an outage of the address costs the items of every arc that the node owns.
     public var includeAllOwned: Bool {
-        guard areForgotten, let own = topology.memberIndex(of: member.id),
-            let next = try? forgetting(topology.ring.afterOutage, mayReturn: false)
-        else { return false }
+        guard let own = topology.memberIndex(of: member.id), let arcs else { return false }
+        return arcs.allSatisfy { $0.owner != own || $0.isForgotten }
+    }
+
+    /// The share of all keys whose items an outage of the address costs.
+    public var forgottenShare: Double {
+        guard let arcs else { return 0 }
+        let equalShare = topology.placement.hasRanges ? 1 / Double(arcs.count) : nil
+        return arcs.filter(\.isForgotten).reduce(0) { $0 + (equalShare ?? $1.arc.share) }
+    }
+
+    /// All arcs as they would be after the address has closed; nil if nothing would be forgotten.
+    private var arcs: [(arc: Arc, owner: Int, isForgotten: Bool)]? {
+        guard areForgotten, let next = try? forgetting(topology.ring.afterOutage, mayReturn: false)
+        else { return nil }
         let bound = Version(epoch: next.epoch, counter: 0)
-        let arcs = zip(next.layout.owners, next.records.indices(covering: next.layout.marks))
-        return arcs.allSatisfy { $0 != own || next.records[$1].minVersion == bound }
+        return next.records.indices(covering: next.layout.marks).enumerated().map { arc, record in
+            (
+                next.layout.arc(arc), next.layout.owners[arc],
+                next.records[record].minVersion == bound
+            )
+        }
     }
 
     /// Returns the topology in which the items of these keys are invalid.

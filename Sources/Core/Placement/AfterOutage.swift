@@ -8,7 +8,8 @@
 public enum AfterOutage: UInt8, CaseIterable, Sendable {
     /// Nothing is forgotten.
     case keep
-    /// The keys that clients are known to ask for at that address are forgotten.
+    /// The keys that clients are known to ask for at that address are forgotten. If clients use
+    /// a server list, the address also hides all older values (``AddressBounds``).
     case auto
     /// All keys are forgotten, except those that clients are known to ask for at another address.
     case forget
@@ -32,9 +33,11 @@ public enum AfterOutage: UInt8, CaseIterable, Sendable {
     public func applied(to topology: Topology) throws(PlacementError) -> Topology {
         var ring = topology.ring
         ring.afterOutage = self
-        return try Topology(
+        var next = try Topology(
             epoch: topology.epoch + 1, ring: ring, members: topology.members,
             overrides: topology.overrides, records: topology.records, handOffs: topology.handOffs,
             after: topology)
+        if self == .keep { next.addressBounds = AddressBounds() }
+        return next
     }
 }

@@ -39,6 +39,8 @@ public struct RoutingTable: Sendable {
     public let epoch: UInt64
     /// This node's index among the members, or nil if it is not a member.
     public let ownIndex: Int?
+    /// The epoch before which this node's address hides values; 0 if it hides none.
+    public let addressBound: UInt64
     /// The number of arcs.
     public let arcCount: Int
 
@@ -75,6 +77,7 @@ public struct RoutingTable: Sendable {
         self.topology = topology
         epoch = topology.epoch
         ownIndex = topology.memberIndex(of: own)
+        addressBound = topology.addressBounds.epoch(of: own)
         arcCount = layout.marks.count
         placement = topology.placement
         isByHash = placement.isByHash

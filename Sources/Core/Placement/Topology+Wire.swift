@@ -9,7 +9,7 @@ extension Topology {
         TopologyParts(
             epoch: epoch, ring: ring, members: members, overrides: overrides, records: records,
             handOffs: handOffs, formerOwners: previousOwners, toldAddresses: reportedAddresses,
-            clientListNumber: clientListNumber
+            clientListNumber: clientListNumber, addressBounds: addressBounds.entries
         ).protobuf
     }
 
@@ -29,6 +29,7 @@ extension Topology {
             overrides: parts.overrides, records: parts.records, handOffs: parts.handOffs,
             formerOwners: parts.formerOwners, toldAddresses: parts.toldAddresses,
             clientListNumber: parts.clientListNumber)
+        addressBounds.entries = parts.addressBounds.filter { $0.epoch <= parts.epoch }
     }
 }
 
@@ -45,6 +46,7 @@ private struct TopologyParts: ProtobufMessage {
     var formerOwners: [PreviousOwner] = []
     var toldAddresses: [ReportedAddress] = []
     var clientListNumber: UInt64 = 0
+    var addressBounds: [AddressBounds.Entry] = []
 
     mutating func visit(_ fields: inout ProtobufFields) throws(ProtobufError) {
         try fields.varint(1, &epoch)
@@ -56,6 +58,7 @@ private struct TopologyParts: ProtobufMessage {
         try fields.parts(7, &formerOwners, limit: PreviousOwner.limit)
         try fields.parts(8, &toldAddresses, limit: HashRing.memberLimit)
         try fields.varint(9, &clientListNumber)
+        try fields.parts(10, &addressBounds, limit: AddressBounds.limit)
         try fields.require(2)
     }
 }

@@ -33,6 +33,8 @@ public struct Topology: Equatable, Sendable {
     public internal(set) var reportedAddresses: [ReportedAddress]
     /// The version number of the client node list; see ``clientListNumber(ofCluster:)``.
     public internal(set) var clientListNumber: UInt64
+    /// The epochs before which reopened addresses hide values.
+    public internal(set) var addressBounds: AddressBounds
     /// The arcs derived from the fields above, cached because every change and every routing table
     /// needs them.
     let layout: ArcLayout
@@ -79,6 +81,7 @@ public struct Topology: Equatable, Sendable {
         self.handOffs = handOffs.sorted { $0.id < $1.id }
         previousOwners = former?.previousOwners ?? []
         reportedAddresses = former?.reportedAddresses ?? []
+        addressBounds = former?.addressBounds ?? AddressBounds()
         clientListNumber = former?.clientListNumber ?? 0
         guard (1...Version.epochLimit).contains(epoch) else {
             throw .epochOutOfRange(epoch: epoch, limit: Version.epochLimit)

@@ -5,6 +5,9 @@
 /// A key's versions only increase, because a shard issues them in sequence and a new owner has a
 /// higher epoch than the previous one. The version is also the CAS unique that clients see, so it
 /// is never 0.
+///
+/// A version also tells the age of its value (``writtenEpoch``). A shard's counter starts at its
+/// epoch, so lower counters are free: an old value that is renewed keeps its first epoch there.
 public struct Version: Comparable, Hashable, Sendable {
     /// The number of bits for the counter within one ownership epoch.
     public static let counterBits: UInt64 = 37
@@ -37,6 +40,19 @@ public struct Version: Comparable, Hashable, Sendable {
             epoch <= Self.epochLimit && counter < 1 << Self.counterBits,
             "version out of range: epoch \(epoch), counter \(counter)")
         value = epoch << Self.counterBits | counter
+    }
+
+    /// The epoch in which the version was issued.
+    @inlinable
+    public var epoch: UInt64 { value &>> Self.counterBits }
+
+    /// The epoch in which a client wrote the value.
+    @inlinable
+    public var writtenEpoch: UInt64 { min(epoch, value & (1 &<< Self.counterBits &- 1)) }
+
+    /// Returns a version of the same age in a later epoch, below those of that epoch's writes.
+    public func renewed(in epoch: UInt64) -> Version {
+        Version(epoch: epoch, counter: writtenEpoch)
     }
 
     /// Returns true if `lhs` is older than `rhs`.

@@ -56,7 +56,7 @@ extension ClusterRouter {
             switch message.body {
             case .lease(let lease): copies.apply(lease, from: sender)
             case .retained(let release): copies.near?.releaseLater(release.hashes, of: sender)
-            case .copy(let copy): copies.store(copy, at: now)
+            case .copy(let copy): copies.store(copy, writtenSince: ownBound, at: now)
             case .acknowledged(let copy):
                 if deferred.acknowledge(copy, by: sender, at: time) { runQueue(copy.hash) }
             case .forgotten(let session): deferred.noteForgotten(session, by: sender, at: time)
@@ -142,7 +142,8 @@ extension ClusterRouter {
 
     /// Starts the reply to another node's request, before the event loop executes its commands.
     public mutating func beginRequest(
-        _ identifier: UInt64, deadline: Instant, isUnordered: Bool, into reply: inout ReplyBuffer
+        _ identifier: UInt64, of sender: NodeID?, deadline: Instant, isUnordered: Bool,
+        into reply: inout ReplyBuffer
     ) {
         // Read the clock again in case the loop has stalled. A write past its deadline could
         // overwrite newer writes, whereas a late read is harmless.
@@ -151,6 +152,9 @@ extension ClusterRouter {
             identifier, deadline: deadline, isUnordered: isUnordered, isOverdue: isOverdue,
             epoch: forwarder.epoch, at: now.instant,
             note: deferred.takeReplyNote(identifier, deadline: deadline), into: &reply)
+        // This node's table is at least as new as the sender's, so it has the sender's bound.
+        guard let gate, let sender else { return }
+        served?.addressBound = gate.pointee.table.topology.addressBounds.epoch(of: sender)
     }
 
     /// Returns the request being executed, if `connection` is a link from another node.

@@ -284,7 +284,10 @@ public struct ClusterRouter: ~Copyable {
     public mutating func adopt(epoch: UInt64, counter: UInt64 = 0) {
         // Items below the table's lowest version are invalid in every arc, so they can be freed.
         let (lowest, now) = (forwarder.table?.lowestVersion ?? .lowest, host.now)
+        let bound = ownBound
         host.forEach(of: host.loop, among: host.loops) { shard in
+            // Copies are checked against the address's bound only when they arrive.
+            if shard.epoch < bound { shard.forgetCopies() }
             if shard.store.minVersion < lowest { shard.store.minVersion = lowest }
             if shard.epoch < epoch { shard.adopt(epoch: epoch, counter: counter) }
             shard.fills.noteEpoch(epoch, at: now)

@@ -17,12 +17,12 @@ public struct RetrievedItem {
 }
 
 extension Store {
-    /// Combines ``find(_:hash:at:notBefore:)`` and ``noteRead(_:at:)``, and decodes the reply's
-    /// fields.
+    /// Combines ``find(_:hash:at:notBefore:writtenSince:)`` and ``noteRead(_:at:)``, and decodes
+    /// the reply's fields.
     ///
     /// - Returns: nil if there is no item to serve.
     public mutating func retrieve(
-        _ key: RawSpan, hash: KeyHash, at now: Instant, notBefore: Version
+        _ key: RawSpan, hash: KeyHash, at now: Instant, notBefore: Version, writtenSince: UInt64 = 0
     ) -> RetrievedItem? {
         let mixed = mixed(hash)
         let keyCount = key.byteCount
@@ -31,6 +31,7 @@ extension Store {
         let options = layout.options
         let plain = options.isDisjoint(with: ItemOptions.layout)
         if layout.version < notBefore || isFlushed(layout) { return nil }
+        if writtenSince != 0 && layout.version.writtenEpoch < writtenSince { return nil }
         var flags: UInt32 = 0
         if !plain {
             if layout.expiry.hasPassed(at: now) { return nil }

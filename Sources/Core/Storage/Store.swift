@@ -171,19 +171,21 @@ public struct Store: ~Copyable {
     /// - hash: The key's hash.
     /// - now: The current time.
     /// - notBefore: The lowest valid version in the key's arc. ``minVersion`` applies as well.
+    /// - writtenSince: The epoch before which a value counts as missing.
     /// - Returns: nil if the item is missing, expired or flushed.
     public mutating func find(
-        _ key: RawSpan, hash: KeyHash, at now: Instant, notBefore: Version
+        _ key: RawSpan, hash: KeyHash, at now: Instant, notBefore: Version, writtenSince: UInt64 = 0
     ) -> Item? {
         key.withUnsafeBytes { bytes in
             guard let item = locate(bytes, mixed(hash)), item.layout.version >= notBefore,
+                writtenSince == 0 || item.layout.version.writtenEpoch >= writtenSince,
                 isServed(item.layout, at: now)
             else { return nil }
             return item
         }
     }
 
-    /// Returns the reason why ``find(_:hash:at:notBefore:)`` just returned nil.
+    /// Returns the reason why ``find(_:hash:at:notBefore:writtenSince:)`` just returned nil.
     ///
     /// As in memcached, an expired or flushed item is reported only once; later calls return
     /// `.unknown`. A miss on an evicted key adapts the eviction policy.
@@ -201,8 +203,10 @@ public struct Store: ~Copyable {
                 }
                 return .unknown
             }
+            // The item is below one of the caller's bounds, and may be valid for other callers.
+            if isServed(item.layout, at: now) { return .flushed }
             let isFlushed = item.layout.version < notBefore || self.isFlushed(item.layout)
-            if !isServed(item.layout, at: now) { remove(item) }
+            remove(item)
             return isFlushed ? .flushed : .expired
         }
     }

@@ -33,6 +33,8 @@ public enum ConsoleError: Error, Equatable, Sendable {
     case valueTooLong(limitBytes: Int)
     /// A drain stopped although the node still owns keys.
     case drainHalted(node: String, DrainHalt)
+    /// A command would lose items, and was not forced; `reason` says which.
+    case wouldLoseItems(reason: String)
     /// A node was not restarted in place; `reason` says why.
     case restartFailed(server: String, reason: String)
     /// A file with the results of an earlier benchmark is invalid; `reason` says why.
@@ -61,7 +63,7 @@ public enum ConsoleError: Error, Equatable, Sendable {
         case .timedOut, .connectionLost: 75
         case .refused(_, let reply) where reply.hasSuffix("no leader"): 75
         case .drainHalted(_, .paused): 75
-        case .restartFailed: 1
+        case .restartFailed, .wouldLoseItems: 1
         case .drainHalted, .refused, .notKiln, .unexpectedReply, .streamFailed, .cannotWrite: 1
         }
     }
@@ -120,6 +122,7 @@ extension ConsoleError: CustomStringConvertible {
         case .drainHalted(let node, .paused):
             "the drain of \(printable(node)) is on hold because rebalancing is paused: run"
                 + " `kiln rebalance resume`"
+        case .wouldLoseItems(let reason): "\(reason); or give --force"
         case .restartFailed(let server, let reason):
             "cannot restart \(printable(server)): \(printable(reason))"
         case .unreadableReport(let file, let reason):

@@ -141,12 +141,21 @@ struct LeaveCommand: ParsableCommand {
         commandName: "leave",
         abstract: "Make a node leave its cluster gracefully and stop.",
         discussion: """
-            This is the same as sending SIGTERM. Requires a local connection or the admin right.
+            The node stops as it does on SIGTERM, and the cluster does not expect it back. The \
+            command says first if items would be lost. Requires a local connection or the admin \
+            right.
             """)
+
+    @OptionGroup var confirmation: ForceOption
 
     @OptionGroup var options: QueryOptions
 
-    func run() throws { try showCluster(.leaving, ["leave"], options) }
+    func run() throws {
+        try options.show { (client, server) throws(ConsoleError) in
+            try confirmation.confirmStop(of: nil, &client, server)
+            return try ClusterReport(.leaving, try client.ask(["leave"]), server: server)
+        }
+    }
 }
 
 /// `kiln forget`: removes a dead member.

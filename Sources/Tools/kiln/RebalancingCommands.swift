@@ -102,6 +102,8 @@ struct DrainCommand: ParsableCommand {
     @Flag(help: "Return without waiting for the drain to finish.")
     var noWait = false
 
+    @OptionGroup var confirmation: ForceOption
+
     @OptionGroup var options: QueryOptions
 
     /// The interval at which the drain's progress is polled, in microseconds.
@@ -112,8 +114,14 @@ struct DrainCommand: ParsableCommand {
             return try showCluster(.rebalancing, ["rebalance", "plan", "drain=\(node)"], options)
         }
         if cancel { return try showCluster(.change, ["drain", node, "cancel"], options) }
-        if noWait { return try showCluster(.change, ["drain", node], options) }
+        guard !noWait else {
+            return try options.show { (client, server) throws(ConsoleError) in
+                try confirmation.confirmStop(of: node, &client, server)
+                return try ClusterReport(.change, try client.ask(["drain", node]), server: server)
+            }
+        }
         try options.show { (client, server) throws(ConsoleError) in
+            try confirmation.confirmStop(of: node, &client, server)
             _ = try client.ask(["drain", node])
             let start = Self.now
             var progress = DrainProgress(of: node)

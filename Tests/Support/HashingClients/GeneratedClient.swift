@@ -33,7 +33,7 @@ public struct GeneratedClient: Sendable {
         (self.library, self.servers, self.keyCount) = (library, servers, keyCount)
         self.prefix =
             prefix ?? [.django: ":1:page.", .sessions: "memc.sess.key."][library] ?? "key:"
-        let rule = Self.rule(library, servers)
+        let rule = Self.rule(library, servers, isASCII: self.prefix.allSatisfy(\.isASCII))
         function = PositionFunction(checked: [rule])
         points = servers.flatMap { server -> [(position: UInt64, server: Int)] in
             var random = SeededGenerator(seed: UInt64(bitPattern: Int64(server)) &* 7_919)
@@ -48,10 +48,10 @@ public struct GeneratedClient: Sendable {
     /// The rule by which the client hashes.
     public var rule: ClientRule { function.rules[0] }
 
-    private static func rule(_ library: Library, _ servers: [Int]) -> ClientRule {
+    private static func rule(_ library: Library, _ servers: [Int], isASCII: Bool) -> ClientRule {
         switch library {
         case .django: ClientRule(.murmur3, .rendezvous(servers.map(name(of:))))
-        case .pylibmc, .anyNode: ClientRule(.oaat, .modulo(servers.count))
+        case .pylibmc, .anyNode: ClientRule(isASCII ? .oaat : .oaatSigned, .modulo(servers.count))
         case .sessions: ClientRule(.oaat, .ring, prefix: Array("memc.sess.key.".utf8), skip: 14)
         case .pecl: ClientRule(.crc32, .modulo(1_024))
         case .dalli: ClientRule(.crc32, .ring)

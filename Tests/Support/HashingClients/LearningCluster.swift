@@ -102,8 +102,9 @@ public struct LearningCluster {
             offer(key, at: owner, isFromPeer: true)
         }
         return running.map { node in
+            let keys = samplers[node].endPeriod(nextQuota: report.quota)
             let sample = ClientSample(
-                keys: samplers[node].endPeriod(nextQuota: report.quota).unpacked,
+                keys: keys.unpacked, connections: keys.connections,
                 keyRate: counts[node].keys,
                 forwardedRate: counts[node].forwarded,
                 names: ["10.0.0.\(node):11211", "localhost:11211", GeneratedClient.name(of: node)])
@@ -128,6 +129,7 @@ public struct LearningCluster {
         history.complete(&current, at: now)
         let outcome = observer.step(samples, current, at: now)
         report = outcome.report
+        view.routing = outcome.routing ?? view.routing
         guard let proposal = outcome.adoption else { return }
         adoptions += 1
         if proposal.function != view.function {

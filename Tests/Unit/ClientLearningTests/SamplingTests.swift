@@ -72,7 +72,8 @@ import Testing
         report.function = try PositionFunction(text: "crc32-ring")
         report.traffic = [.init(member: NodeID(4), keyRate: 5, forwardedRate: 6, homePerMille: 7)]
         var sample = ClientSample(
-            keys: [[1], [2]], keyRate: 3, forwardedRate: 2, names: ["a:1", "b:1"])
+            keys: [[1], [2]], connections: [0, 9], keyRate: 3, forwardedRate: 2,
+            names: ["a:1", "b:1"])
         var last = report
         last.state = .off
         for message in [ClientMessage.report(report), .report(last), .sample(sample)] {

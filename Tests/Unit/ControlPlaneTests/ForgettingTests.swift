@@ -22,7 +22,7 @@ import Testing
     /// Returns the forgettings so far, as `name closes` or `name opens`.
     private func moments(_ cluster: TestNodes) -> [String] {
         cluster["a"].events.compactMap { event in
-            guard case .tableChanged(_, .forgetItems(let address, _)) = event else { return nil }
+            guard case .tableChanged(_, .forgetItems(let address, _, _)) = event else { return nil }
             return "\(address.member.name) \(address.isOpen ? "opens" : "closes")"
         }
     }
@@ -47,6 +47,37 @@ import Testing
         for _ in 0..<1_000 where cluster["c"].lease.isReopening { cluster.run(milliseconds: 1) }
         #expect(moments(cluster) == ["c opens"] && !cluster["c"].lease.isReopening)
         #expect(cluster["c"].installed?.lists(Member.id(ofName: "c"), bootID: 1) == true)
+    }
+
+    @Test(arguments: ClientRouting.allCases)
+    func anAddressHidesOlderValuesOnlyFromClientsThatChooseByKey(routing: ClientRouting) throws {
+        var (cluster, ring) = (TestNodes(), RingSettings(followMode: .observe))
+        ring.afterOutage = .auto
+        try cluster.start("a", .found(ring))
+        for name in ["b", "c"] { try cluster.start(name, seeds) }
+        cluster.run(milliseconds: 2_000)
+        cluster.step(.request(.clientRouting(routing), ticket: 1), on: "a")
+        cluster.run(milliseconds: 500)
+        try cluster.start("c", seeds, bootID: 2, heirOf: 1)
+        for _ in 0..<5_000 where cluster["c"].lease.isReopening { cluster.run(milliseconds: 1) }
+        let bound = cluster["c"].installed?.addressBounds.epoch(of: Member.id(ofName: "c"))
+        #expect(!cluster["c"].lease.isReopening && (bound != 0) == (routing == .byKey))
+        cluster.run(milliseconds: 4_000)
+        cluster.step(.request(.followMode(.off), ticket: 2), on: "a")
+        cluster.run(milliseconds: 500)
+        #expect(cluster["b"].instance.state.addresses.routing == .unknown)
+    }
+
+    @Test func aNodeThatLeftForGoodIsRememberedUntilItJoinsAgain() throws {
+        var cluster = try formed()
+        cluster.step(.request(.retire, ticket: 1), on: "c")
+        cluster.step(.leave, on: "c")
+        cluster.run(milliseconds: 8_000)
+        let state = try CoordinatorState(snapshot: cluster["b"].instance.state.protobuf)
+        #expect(state.addresses.retired == [Member.id(ofName: "c")])
+        try cluster.start("c", seeds, bootID: 2)
+        cluster.run(milliseconds: 4_000)
+        #expect(cluster["b"].instance.state.addresses.retired.isEmpty)
     }
 
     @Test func aNodeThatWasCutOffReopensNothing() throws {

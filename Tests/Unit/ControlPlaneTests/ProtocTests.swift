@@ -26,7 +26,7 @@ import Testing
     private static func state() throws -> CoordinatorState {
         var state = try CoordinatorState(founding: 2, member("a"), RingSettings())
         for command in [
-            .pin(Pin(key: [1], copies: 2)),
+            .pin(Pin(key: [1], copies: 2)), .clientRouting(.byKey), .retire(NodeID(7)),
             .forgetItems(ClientAddress(member("b"), isOpen: true), .auto),
             .steer(.drain(.init(Member.id(ofName: "a"), bootID: 1))),
             .steer(.weigh(.init(Member.id(ofName: "a"), 3))),
@@ -61,7 +61,11 @@ import Testing
             let bytes = try schema.pass(message.protobuf, as: "Message")
             #expect(try Message(protobuf: bytes) == message)
         }
-        for command in PartsTests.commands + Self.lockCommands.map({ .lock($0) }) {
+        let aboutAddresses: [Command] = [
+            .clientRouting(.mixed), .retire(NodeID(7)),
+            .forgetItems(ClientAddress(Self.member("b"), isOpen: true), .auto, hidingAt: NodeID(7)),
+        ]
+        for command in PartsTests.commands + aboutAddresses + Self.lockCommands.map({ .lock($0) }) {
             let bytes = try schema.pass(command.protobuf, as: "Command")
             #expect(try Command(protobuf: bytes) == command)
         }

@@ -26,11 +26,12 @@ import Testing
     }
 
     @Test func everyValidItemIsRenewedOnce() {
+        harness.shard.adopt(epoch: 2)
         let keys = (0..<2_000).map { "k\($0)" }
         for key in keys { #expect(harness.run("set \(key) 7 100 1\r\nx\r\n") == "STORED\r\n") }
         restamp()
         let versions = keys.compactMap(version)
-        #expect(versions.count { $0 > floor } == keys.count)
+        #expect(versions.count { $0 > floor && $0.writtenEpoch == 2 } == keys.count)
         #expect(harness.run("mg k9 v f t\r\n") == "VA 1 f7 t100\r\nx\r\n")
         restamp()
         #expect(keys.compactMap(version) == versions)
@@ -52,8 +53,8 @@ import Testing
         #expect(harness.answerFetch("held", sessions, session: session) != nil)
         let (held, token) = (harness.run("gets held\r\n"), try #require(version("filled")))
         restamp()
-        #expect(try #require(version("held")) > floor && harness.run("gets held\r\n") == held)
-        #expect(try #require(version("filled")) > floor)
+        #expect(try #require(version("held")) >= floor && harness.run("gets held\r\n") == held)
+        #expect(try #require(version("filled")) >= floor)
         #expect(harness.run("ms filled 1 C\(token.value)\r\ny\r\n") == "HD\r\n")
     }
 }

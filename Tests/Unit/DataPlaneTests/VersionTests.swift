@@ -27,7 +27,7 @@ import Testing
         #expect(harness.needsEpoch)
         harness.shard.adopt(epoch: 3)
         #expect(!harness.needsEpoch)
-        let next = Version(epoch: 3, counter: 1).value
+        let next = Version(epoch: 3, counter: 4).value
         #expect(harness.run("ms a 1 c\r\n1\r\n") == "HD c\(next)\r\n")
     }
 

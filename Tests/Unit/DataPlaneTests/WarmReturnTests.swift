@@ -72,7 +72,7 @@ import Testing
         #expect(missing < Self.keys.count / 100)
         #expect(link.target.shard.keptItems > UInt64(Self.keys.count / 2))
         let kept = link.target.picture(of: Self.keys[5])
-        #expect(kept?.attributes.version == Version(epoch: 5, counter: 0))
+        #expect(kept?.attributes.version == Version(epoch: 5, counter: 3))
         #expect(kept?.attributes.flags == 7)
     }
 

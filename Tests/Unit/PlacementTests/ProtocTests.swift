@@ -26,6 +26,7 @@ import Testing
         (ring.servesStale, ring.answersSoftly, ring.afterOutage) = (true, true, .forget)
         samples.append(try Topology(founding: members(1) + [near], ring: ring))
         samples.append(try CrossingTests.begun().setting(.on))
+        samples.append(one.hidingOlderValues(at: owner))
         for topology in samples {
             let bytes = try schema.pass(topology.protobuf, as: "Topology")
             #expect(try Topology(protobuf: bytes) == topology)

@@ -59,7 +59,7 @@ import Testing
         #expect(refusals == [nil, .behind])
         let areOverdue = [false, true].map { isUnordered in
             bench.router.beginRequest(
-                1, deadline: deadline, isUnordered: isUnordered, into: &bench.reply)
+                1, of: nil, deadline: deadline, isUnordered: isUnordered, into: &bench.reply)
             return bench.router.served?.isOverdue
         }
         #expect(areOverdue == [true, false])

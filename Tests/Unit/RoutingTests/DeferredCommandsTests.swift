@@ -42,7 +42,7 @@ import Testing
     ) -> Execution {
         let deadline = bench.now.advanced(by: .milliseconds(milliseconds))
         bench.router.beginRequest(
-            77, deadline: deadline, isUnordered: isUnordered, into: &bench.reply)
+            77, of: nil, deadline: deadline, isUnordered: isUnordered, into: &bench.reply)
         let deferral = put(text, of: node, isPart: isPart)
         Array(text.utf8).withUnsafeBytes {
             bench.router.endRequest($0, of: node, into: &bench.reply)

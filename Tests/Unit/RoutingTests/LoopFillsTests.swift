@@ -20,7 +20,7 @@ import Testing
     private func wins(_ key: String, request: UInt64, of node: ConnectionNumber) -> Bool {
         let deadline = bench.now.advanced(by: .seconds(1))
         bench.router.beginRequest(
-            request, deadline: deadline, isUnordered: false, into: &bench.reply)
+            request, of: nil, deadline: deadline, isUnordered: false, into: &bench.reply)
         defer { _ = bench.router.abandonRequest() }
         return wins(key, node)
     }

@@ -31,7 +31,8 @@ import Testing
         var frame = PeerFrame(.request, identifier: 4, epoch: epoch, deadline: deadline)
         (frame.payloadCount, frame.noteCount) = (bytes.count, bytes.count)
         try bytes.withUnsafeBytes { try bench.router.takeNote(frame, $0, of: Bench.member(1).id) }
-        bench.router.beginRequest(4, deadline: deadline, isUnordered: true, into: &bench.reply)
+        bench.router.beginRequest(
+            4, of: nil, deadline: deadline, isUnordered: true, into: &bench.reply)
         bench.router.endRequest(.init(start: nil, count: 0), of: link, into: &bench.reply)
         defer { bench.reply.removeAll() }
         let (header, payload) = try #require(

@@ -13,7 +13,8 @@ import Testing
     /// Makes such a change for a client of another node.
     private func change(of node: ConnectionNumber) {
         let deadline = bench.now.advanced(by: .seconds(1))
-        bench.router.beginRequest(1, deadline: deadline, isUnordered: false, into: &bench.reply)
+        bench.router.beginRequest(
+            1, of: nil, deadline: deadline, isUnordered: false, into: &bench.reply)
         bench.reply.bytes.append("STORED\r\n")
         bench.router.slowDown(node)
         bench.router.endRequest(

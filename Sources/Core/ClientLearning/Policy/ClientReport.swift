@@ -26,7 +26,7 @@ public enum FollowState: UInt8, CaseIterable, Sendable {
     case unlisted
     /// The follow mode is `observe`.
     case observing
-    /// A member runs a release that cannot follow; only a leader of 0.2.0 reports this.
+    /// A member runs a release that cannot follow the clients' rule.
     case formerRelease
     /// The last crossing was too recent.
     case recentCrossing
@@ -40,6 +40,8 @@ public enum FollowState: UInt8, CaseIterable, Sendable {
     case following
     /// The follow mode is `off`, so nothing is sampled.
     case off
+    /// The table fitted the clients, but their latest requests arrive elsewhere.
+    case changing
 }
 
 /// A summary of what the leader knows about the clients; it has no key, but may have prefixes.

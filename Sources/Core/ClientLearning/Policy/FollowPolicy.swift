@@ -20,7 +20,7 @@ struct FollowPolicy: Sendable {
     /// The most keys that a member may get, as a multiple of its share by weight.
     static let shareLimit = 1.5
     /// The number of fresh samples below which the averages mean little.
-    private static let leastSamples = 30.0
+    static let leastSamples = 30.0
 
     let times: FollowTimes
     /// The time since which the proposal has met all conditions on the traffic.
@@ -43,6 +43,9 @@ struct FollowPolicy: Sendable {
         let since = betterSince ?? now
         betterSince = since
         if let obstacle = cluster.obstacle { return Verdict(state: obstacle) }
+        if cluster.hasFormerRelease, proposal.function.rules.contains(where: \.hash.isVariant) {
+            return Verdict(state: .formerRelease)
+        }
         if let member = unlisted(by: proposal, cluster) {
             let isRunning = cluster.owners.contains { $0.id == member }
             let end = since.advanced(by: isRunning ? times.afterLoss : times.keepsAbsentHomes)

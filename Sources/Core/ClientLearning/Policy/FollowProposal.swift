@@ -15,6 +15,9 @@ public struct FollowProposal: Equatable, Sendable {
     /// The sum is less than 1 if some keys have no rule.
     let shares: [NodeID: Double]
 
+    /// The fraction of the arriving keys that have a rule.
+    let coverage: Double
+
     /// Creates the proposal to follow `function`, for different keys with the newest first.
     public init(_ function: PositionFunction, _ keys: [SampledKey], _ cluster: ClusterView) {
         self.init(FunctionFit(function, keys), cluster)
@@ -33,6 +36,7 @@ public struct FollowProposal: Equatable, Sendable {
         self.homes = homes ?? .none
         listsOtherServers = fit.showsOtherServers(owners: cluster.owners.count)
         shares = Self.shares(self.homes, fit)
+        coverage = fit.ruleOfKey.map { $0 != nil }.trueShare
     }
 
     /// Returns a rule's samples, with what the table knows about keys that have not been sampled.

@@ -8,6 +8,7 @@ public struct FollowTimes: Equatable, Sendable {
         (times.confirmsFunction, times.confirmsHomes) = (.seconds(2), .seconds(2))
         (times.betweenCrossings, times.afterReturn) = (.seconds(2), .seconds(3))
         (times.afterLoss, times.betweenSearches) = (.seconds(30), .seconds(3))
+        times.confirmsAnyNode = .seconds(10)
         return times
     }
 
@@ -16,6 +17,9 @@ public struct FollowTimes: Equatable, Sendable {
     public var confirmsFunction: Duration = .seconds(20)
     /// The time for which other homes must be better; longer than it takes to notice a crash.
     public var confirmsHomes: Duration = .seconds(8)
+    /// The time for which keys must arrive at any node before a server list counts as gone; longer
+    /// than it takes to learn a new list.
+    public var confirmsAnyNode: Duration = .seconds(120)
     /// The pause after a crossing, which moves nearly all items.
     public var betweenCrossings: Duration = .seconds(600)
     /// The time after the loss of a member in which nothing is learned, unless it comes back.

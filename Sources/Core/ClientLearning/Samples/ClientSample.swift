@@ -13,6 +13,8 @@ public struct ClientSample: Equatable, Sendable {
 
     /// The sampled keys.
     public var keys: [[UInt8]]
+    /// For each key, a tag of its connection; empty from a node of the previous release.
+    public var connections: [UInt8]
     /// The number of keys per second that the node's clients ask for.
     public var keyRate: Int
     /// The number of these that the node forwards.
@@ -21,7 +23,11 @@ public struct ClientSample: Equatable, Sendable {
     public var names: [String]
 
     /// Creates a sample, leaving out invalid names and whatever exceeds the limits.
-    public init(keys: [[UInt8]], keyRate: Int, forwardedRate: Int = 0, names: [String] = []) {
+    public init(
+        keys: [[UInt8]], connections: [UInt8] = [], keyRate: Int, forwardedRate: Int = 0,
+        names: [String] = []
+    ) {
+        self.connections = Array(connections.suffix(Self.keyLimit))
         self.keys = Array(keys.suffix(Self.keyLimit))
         self.keyRate = keyRate
         self.forwardedRate = forwardedRate
@@ -39,6 +45,7 @@ extension ClientSample: ProtobufMessage {
         try fields.int(3, &forwardedRate, limit: ClientReport.countLimit)
         var spelled = fields.isWriting ? names.map { Array($0.utf8) } : []
         try fields.bytes(4, &spelled, limit: Self.nameLimit, length: ClientRule.nameBytesLimit)
+        try fields.bytes(5, &connections, limit: Self.keyLimit)
         guard !fields.isWriting, names.count < Self.nameLimit else { return }
         names += spelled.map { String(decoding: $0, as: UTF8.self) }
             .filter(ClientRule.isValid(name:))

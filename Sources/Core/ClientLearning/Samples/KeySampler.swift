@@ -42,11 +42,14 @@ public struct KeySampler: Sendable {
     /// Records the key of a picked request; an empty key stands for a request without one.
     ///
     /// A request that a peer has forwarded is left out: it shows the key's owner, and not the node
-    /// that the client chose.
-    public mutating func record(_ key: UnsafeRawBufferPointer, isFromPeer: Bool) {
+    /// that the client chose. `connection` is any number that identifies the client's connection.
+    public mutating func record(
+        _ key: UnsafeRawBufferPointer, connection: UInt64 = 0, isFromPeer: Bool
+    ) {
         picks += 1
         let isKey = (1...ClientSample.keyBytesLimit).contains(key.count)
-        if isKey, !isFromPeer { keys.append(key) }
+        let tag = UInt8((connection &* 0x9E37_79B9_7F4A_7C15) >> 56)
+        if isKey, !isFromPeer { keys.append(key, connection: tag) }
         guard keys.count > quota || picks > quota * Self.picksPerKey else { return }
         // Thin out what has been collected, so that the whole period is sampled evenly.
         keys.halve()

@@ -1,10 +1,12 @@
 // Holds sampled keys in one buffer, so that an event loop needs no allocation per key.
 
-/// A list of keys of at most 255 bytes, each stored after its length.
+/// A list of keys of at most 255 bytes, each stored after its length, and their connections.
 public struct PackedKeys: Sendable {
     private var bytes: [UInt8] = []
+    /// The tag of the connection on which each key arrived.
+    public private(set) var connections: [UInt8] = []
     /// The number of keys.
-    public private(set) var count = 0
+    public var count: Int { connections.count }
 
     /// Creates an empty list.
     public init() {}
@@ -20,10 +22,10 @@ public struct PackedKeys: Sendable {
         return keys
     }
 
-    mutating func append(_ key: UnsafeRawBufferPointer) {
+    mutating func append(_ key: UnsafeRawBufferPointer, connection: UInt8) {
         bytes.append(UInt8(key.count))
         bytes.append(contentsOf: key)
-        count += 1
+        connections.append(connection)
     }
 
     /// Removes the first key, the third, and so on.
@@ -34,10 +36,11 @@ public struct PackedKeys: Sendable {
             if number % 2 == 1 {
                 for place in read..<end { bytes[written + place - read] = bytes[place] }
                 written += end - read
+                connections[number / 2] = connections[number]
             }
             read = end
         }
         bytes.removeLast(bytes.count - written)
-        count /= 2
+        connections.removeLast(count - count / 2)
     }
 }

@@ -44,10 +44,10 @@ struct SampledKeys: Sendable {
     /// The keys that do not roam between members, newest first.
     var steady: [SampledKey] { log.reversed().compactMap { $0?.roams == false ? $0?.key : nil } }
 
-    /// True if enough keys were sampled repeatedly, and nearly each always at the same member.
-    var arriveAtOneMemberEach: Bool {
-        let stayed = log.count { $0.map { $0.moves == 0 && $0.run > 1 } ?? false }
-        return stayed >= 16 && log.count { ($0?.moves ?? 0) > 0 } * 20 <= stayed
+    /// The number of times that the member changes from one key to the next, in sorted order.
+    var alternations: Int {
+        let sorted = steady.prefix(1_024).sorted { $0.bytes.lexicographicallyPrecedes($1.bytes) }
+        return zip(sorted, sorted.dropFirst()).count { $0.member != $1.member }
     }
 
     /// Records a key, and returns true if it is new or has moved.

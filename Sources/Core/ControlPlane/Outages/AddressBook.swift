@@ -1,7 +1,7 @@
 // The client addresses whose state the member list does not show.
 
 public import Placement
-package import Primitives
+public import Primitives
 
 /// A client address, and the last process that the cluster has seen there.
 public struct ClientAddress: Equatable, Sendable {
@@ -25,6 +25,10 @@ public struct AddressBook: Equatable, Sendable {
 
     /// The addresses, oldest first.
     public private(set) var entries: [ClientAddress] = []
+    /// The way in which clients choose among the addresses, as the leaders have seen it.
+    public internal(set) var routing = ClientRouting.unknown
+    /// The nodes that `kiln leave` has removed, which clients are not expected to ask again.
+    public private(set) var retired: [NodeID] = []
 
     /// Creates an empty book.
     public init() {}
@@ -47,17 +51,25 @@ public struct AddressBook: Equatable, Sendable {
             // A change of weight says nothing about the addresses.
             guard !before.lists(member.id, bootID: member.bootID) else { return }
             entries.removeAll { $0.isServed(by: member) }
+            retired.removeAll { $0 == member.id }
         case .remove(let id, let bootID, _):
             guard let member = before.members.first(where: { $0.id == id }), !member.isNear,
                 !entries.contains(where: { $0.member.id == id && $0.member.bootID > bootID })
             else { return }
             record(ClientAddress(member, isOpen: true))
-        case .forgetItems(let address, _): record(address)
+        case .forgetItems(let address, _, _): record(address)
+        // Nothing is sampled from now on, so the verdict could never be corrected.
+        case .followMode(.off): routing = .unknown
         case .afterOutage(let setting) where setting != before.ring.afterOutage:
             // A new setting must not cost items for nodes that left long ago.
             for index in entries.indices { entries[index].isOpen = false }
         default: break
         }
+    }
+
+    /// Records that an operator is removing a node for good.
+    mutating func retire(_ node: NodeID) {
+        retired = retired.filter { $0 != node }.suffix(Self.limit - 1) + [node]
     }
 
     /// Adds an address, replacing the entry of the same name.
@@ -92,18 +104,21 @@ extension ClientAddress: ProtobufMessage {
     }
 }
 
-/// The wire form of ``Command/forgetItems(_:_:)``; the schema is Forgetting in proto/control.proto.
+/// The wire form of ``Command/forgetItems(_:_:hidingAt:)``; the schema is Forgetting in
+/// proto/control.proto.
 struct WrittenForgetting: ProtobufMessage {
     static var blank: Self { Self(address: .blank, setting: .keep) }
 
     var address: ClientAddress
     var setting: AfterOutage
+    var hidingAt: NodeID?
 
     mutating func visit(_ fields: inout ProtobufFields) throws(ProtobufError) {
         try fields.part(1, &address)
         try fields.code(2, &setting)
+        try fields.id(3, &hidingAt)
         try fields.require(1)
     }
 
-    var command: Command { .forgetItems(address, setting) }
+    var command: Command { .forgetItems(address, setting, hidingAt: hidingAt) }
 }

@@ -3,7 +3,8 @@
 // 1. An address closes when its process has left the table and is gone. Forgetting then protects
 //    the clients that fail over to other nodes.
 // 2. It reopens when a new process appears there. Forgetting then makes it come back empty. This
-//    precedes the admission, which can take much longer.
+//    precedes the admission, which can take much longer. Forgetting needs the clients' hash, so
+//    the address also hides all older values if clients choose nodes by key.
 // 3. The same process coming back reopens nothing: a memcached that was cut off keeps its items.
 
 import Placement
@@ -29,24 +30,26 @@ struct AddressWatch {
     /// `keepsOpen` returns true for a process that has taken over its predecessor's clients.
     func next(keepsOpen: (SWIMInstance.Member) -> Bool) -> Command? {
         let opened = processes.filter { $0.status == .alive && !keepsOpen($0) }.compactMap(reopened)
-        let address = opened.first ?? book.entries.compactMap(closed).first
-        return address.map { .forgetItems($0, topology.ring.afterOutage) }
+        return opened.first ?? book.entries.compactMap(closed).first
     }
 
-    /// Returns the address that a process reopens, if that costs any items.
-    func reopened(by process: SWIMInstance.Member) -> ClientAddress? {
+    /// Returns the command for the address that a process reopens, if that costs any items.
+    func reopened(by process: SWIMInstance.Member) -> Command? {
         guard var member = Member(process) else { return nil }
         for previous in book.predecessors(of: member, in: topology) {
             (member.id, member.name) = (previous.id, previous.name)
-            if AddressKeys(of: member, in: topology).areForgotten {
-                return ClientAddress(member, isOpen: true)
-            }
+            let keys = AddressKeys(of: member, in: topology)
+            let hides = book.routing == .byKey && keys.mayBeListed
+            guard hides || keys.areForgotten else { continue }
+            return .forgetItems(
+                ClientAddress(member, isOpen: true), topology.ring.afterOutage,
+                hidingAt: hides ? process.id : nil)
         }
         return nil
     }
 
-    /// Returns an entry as closed if its process has just gone, and that costs any items.
-    private func closed(_ entry: ClientAddress) -> ClientAddress? {
+    /// Returns the command for an address whose process has just gone, if that costs any items.
+    private func closed(_ entry: ClientAddress) -> Command? {
         guard entry.isOpen,
             !processes.contains(where: { process in
                 process.status.isLive
@@ -59,7 +62,7 @@ struct AddressWatch {
         // Clients hash by the configured weight, and a drain has set the table's to 0.
         member.weight = process.map { min(Int($0.weight), Member.weightLimit) } ?? member.weight
         guard AddressKeys(of: member, in: topology).areForgotten else { return nil }
-        return ClientAddress(member, isOpen: false)
+        return .forgetItems(ClientAddress(member, isOpen: false), topology.ring.afterOutage)
     }
 }
 

@@ -25,7 +25,7 @@ public struct Restamping: Equatable, Sendable {
 
 extension ArcRecord {
     /// The latest epoch in which the arc changed its owner or its minimum version.
-    var lastChange: UInt64 { max(epoch, minVersion.value >> Version.counterBits) }
+    var lastChange: UInt64 { max(epoch, minVersion.epoch) }
 
     /// Returns the record that replaces all `records` of one owner, or nil if there are none.
     static func merging(_ records: [ArcRecord]) -> ArcRecord? {
@@ -35,7 +35,7 @@ extension ArcRecord {
         merged.epoch = records.reduce(merged.epoch) { max($0, $1.epoch) }
         // A minimum version from the record's own epoch means that the owner started empty then,
         // which late answers rely on. Restamped items are older than that.
-        merged.epoch = max(merged.epoch, merged.minVersion.value >> Version.counterBits + 1)
+        merged.epoch = max(merged.epoch, merged.minVersion.epoch + 1)
         return merged
     }
 }

@@ -10,7 +10,7 @@
 public import Coherence
 public import DataPlane
 public import MemcacheProtocol
-internal import Placement
+public import Placement
 public import Primitives
 
 extension ClusterRouter {
@@ -95,6 +95,18 @@ extension ClusterRouter {
 
     // MARK: Executing
 
+    /// The epoch before which this node's address hides values; 0 if it hides none.
+    @inlinable @inline(__always)
+    var ownBound: UInt64 { gate?.pointee.table.addressBound ?? 0 }
+
+    /// Returns the epoch before which values are hidden from a connection's current command.
+    ///
+    /// It is the bound of the address at which the client asked, whichever node owns the key.
+    @inlinable @inline(__always)
+    public func addressBound(of connection: RoutedConnection) -> UInt64 {
+        connection.isPeer ? served?.addressBound ?? 0 : ownBound
+    }
+
     /// Executes a command on a key that this node serves, unless the command must wait.
     ///
     /// - Parameters:
@@ -114,8 +126,11 @@ extension ClusterRouter {
             // still safe, because a new invalidation completes at once if no node holds a copy.
             return enqueue(command, of: &connection, in: &shard)
         }
-        let moment = Moment(now, notBefore: notBefore)
+        let moment = Moment(now, notBefore: notBefore, writtenSince: addressBound(of: connection))
         if let result = command.read(in: &shard, at: moment, reply: &reply) { return .done(result) }
+        if shard.epoch < moment.writtenSince, refusesEarlyWrite(command, connection) {
+            return .skipped
+        }
         if isClustered && shard.rounds.isActive && shard.rounds.mayBeKept(command.hash),
             mustWait(command, in: &shard, at: moment)
         {
@@ -127,6 +142,18 @@ extension ClusterRouter {
         if shard.isHandingOff { slowDownIfBehind(command, &connection, &shard) }
         return result.fill == .lost && command.waitsForFill
             ? .awaitsFill(result, replyStart: start) : .done(result)
+    }
+
+    /// Makes another node retry a write whose value its address would hide, because the shard still
+    /// issues versions of an earlier epoch.
+    ///
+    /// This node's own clients are not answered before its shards have that epoch.
+    @usableFromInline
+    mutating func refusesEarlyWrite(_ command: KeyedCommand, _ connection: RoutedConnection) -> Bool
+    {
+        guard connection.isPeer, !command.isPart, command.parsed.mayChangeItem else { return false }
+        served?.refusal = .unsettled
+        return true
     }
 
     /// Reserves the reply slot of a command that waits, or reports that it was refused.
@@ -198,8 +225,10 @@ extension ClusterRouter {
         // this key is reported as a miss.
         if let request, command.isPart || request.isUnordered { return .skipped }
         let deadline = request?.deadline ?? Instant(nanoseconds: .max)
+        let bound = addressBound(of: connection)
         return deferred.enqueue(
-            command.text, key: command.key.bytes, command.hash, until: deadline, in: &shard)
+            command.text, key: command.key.bytes, command.hash, until: deadline,
+            writtenSince: bound, in: &shard)
     }
 
     /// Reserves a reply slot for a deferred command, or rejects the command if it was not queued.

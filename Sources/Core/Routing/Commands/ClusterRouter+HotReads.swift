@@ -28,7 +28,8 @@ extension ClusterRouter {
         reply: inout ReplyBuffer
     ) -> CommandResult? {
         if hasDeferred, isBehindDeferred(command.hash, connection) { return nil }
-        return readHot(command, from: .own, notBefore: notBefore, &reply)
+        let moment = Moment(now, notBefore: notBefore, writtenSince: addressBound(of: connection))
+        return readHot(command, from: .own, at: moment, &reply)
     }
 
     /// Answers a read of another node's key, or returns nil and appends nothing.
@@ -46,7 +47,7 @@ extension ClusterRouter {
         default: return nil
         }
         guard mayReadCopy(command.hash, of: connection.queue),
-            let result = readHot(command, from: source, notBefore: .lowest, &reply)
+            let result = readHot(command, from: source, at: Moment(now, notBefore: .lowest), &reply)
         else { return nil }
         routed.removeAll()
         if source != .held { copies.countNearHit() }
@@ -55,18 +56,18 @@ extension ClusterRouter {
 
     @inline(__always)
     private mutating func readHot(
-        _ command: KeyedCommand, from source: LoopCopies.Source, notBefore: Version,
+        _ command: KeyedCommand, from source: LoopCopies.Source, at moment: Moment,
         _ reply: inout ReplyBuffer
     ) -> CommandResult? {
         guard command.isAnsweredByCopy, let index = loopCopies.index(of: command.hash) else {
             return nil
         }
         guard let copy = loopCopies.copy(at: index),
-            copy.serves(
-                command.key, from: source, notBefore: notBefore, under: leases, at: now.instant)
+            copy.serves(command.key, from: source, under: leases, at: moment)
         else {
             if loopCopies.noteMiss(at: index) {
-                loopCopies.keep(snapshot(for: command, source, notBefore), from: source, at: index)
+                loopCopies.keep(
+                    snapshot(for: command, source, moment.notBefore), from: source, at: index)
             }
             return nil
         }

@@ -31,7 +31,8 @@ extension ClusterRouter {
     ) -> ClientUpload.Start {
         let (key, hash, start) = (Array(write.key), write.hash, reply.bytes.count)
         let (command, line, request) = textLine(of: write, key)
-        let (moment, isClustered) = (Moment(now, notBefore: notBefore), isClustered)
+        let moment = Moment(now, notBefore: notBefore, writtenSince: ownBound)
+        let isClustered = isClustered
         // A deferred command whose invalidation has finished may still have to be retried.
         guard !isBehindDeferred(hash, connection) else { return .mustBuffer }
         var upload: Upload?
@@ -101,7 +102,7 @@ extension ClusterRouter {
             return .executed
         }
         let (line, start, host) = (done.line, reply.bytes.count, host)
-        let moment = Moment(now, notBefore: notBefore)
+        let moment = Moment(now, notBefore: notBefore, writtenSince: ownBound)
         var upload: Upload? = done.upload
         host.use(hash) { shard in
             guard let upload = upload.take() else { return }

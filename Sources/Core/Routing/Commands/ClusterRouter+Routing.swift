@@ -88,7 +88,8 @@ extension ClusterRouter {
             return .copy(held)
         }
         if case .other(let owner) = place {
-            guard isAlone, !copies.roles.isEmpty, command.pointee.isCopyRead,
+            // A holder's copy may be one that this address hides, which only the owner checks.
+            guard isAlone, !copies.roles.isEmpty, ownBound == 0, command.pointee.isCopyRead,
                 connection.map({ replies.mayAskHolder(hash, of: $0) }) != false
             else { return .member(owner, isToHolder: false) }
             let reader = copies.reader(of: key, hash, ownedBy: owner, gate, forwarder)

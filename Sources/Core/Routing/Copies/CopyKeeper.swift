@@ -152,8 +152,10 @@ struct CopyKeeper: ~Copyable {
         if let question { forwarder.sendMessage(.fetch(question), to: owner) }
     }
 
-    /// Stores a copy that the key's owner sent in reply to a fetch.
-    func store(_ copy: CoherenceMessage.Copy, at now: ClockReading) {
+    /// Stores a copy that the key's owner sent in reply to a fetch, unless this address hides it.
+    func store(_ copy: CoherenceMessage.Copy, writtenSince bound: UInt64, at now: ClockReading) {
+        var copy = copy
+        if let item = copy.item, item.version.writtenEpoch < bound { copy.item = nil }
         let hash = KeyHash(of: copy.key.span.bytes)
         host.use(hash) { $0.storeCopy(copy, hash, at: now) }
     }

@@ -110,12 +110,13 @@ struct DeferredCommands: ~Copyable {
     ///   - key: The command's key.
     ///   - hash: The key's hash.
     ///   - deadline: The time after which the command must not run.
+    ///   - writtenSince: The bound of the address at which the client asked.
     ///   - shard: The key's shard, whose lock is held.
     /// - Returns: The ticket for ``expect(_:ticket:_:)``, or a refusal if too many commands are
     ///   waiting.
     mutating func enqueue(
         _ text: [UInt8], key: RawSpan, _ hash: KeyHash, until deadline: Instant,
-        in shard: inout ShardInstance
+        writtenSince: UInt64 = 0, in shard: inout ShardInstance
     ) -> Execution {
         guard replies.count < WaitReason.copies.limit.count else { return .refused }
         // Read the clock again, so that a slow event loop iteration does not shorten the time that
@@ -123,7 +124,7 @@ struct DeferredCommands: ~Copyable {
         let (ticket, now) = (DeferredResult.ticket(nextNumber, of: host.loop), host.now)
         let command = QueuedCommand(
             ticket: ticket, bytes: text, key: key.withUnsafeBytes { Array($0) },
-            deadline: deadline)
+            deadline: deadline, writtenSince: writtenSince)
         guard shard.rounds.enqueue(command, hash, at: now, effects: &effects) else {
             return .refused
         }

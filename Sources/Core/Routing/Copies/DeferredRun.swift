@@ -30,9 +30,9 @@ extension ShardInstance {
             guard isInTime, hasRoom,
                 case .serve(let bound)? = gate?.verdict(command.key.span.bytes, hash)
             else { return result }
+            let moment = Moment(turn, notBefore: bound, writtenSince: command.writtenSince)
             result.isRetrieval =
-                host.run(command, in: &self, at: Moment(turn, notBefore: bound), reply: &output)
-                .isRetrieval
+                host.run(command, in: &self, at: moment, reply: &output).isRetrieval
             // If the command won a fill lease, pass it to the client's event loop to be recorded.
             result.grant = fills.hasPendingEvents ? fills.takeGrant() : nil
             replyBytes += output.count

@@ -40,13 +40,16 @@ struct LoopCopies: ~Copyable {
         /// Returns true if the copy may answer a read of `key`.
         @inline(__always)
         func serves(
-            _ key: UnsafeRawBufferPointer, from source: Source, notBefore: Version,
-            under leases: LeaseCells?, at now: Instant
+            _ key: UnsafeRawBufferPointer, from source: Source, under leases: LeaseCells?,
+            at moment: Moment
         ) -> Bool {
+            let now = moment.instant
             guard view.isCurrent, now < end, source == self.source, view.hasKey(key) else {
                 return false
             }
-            if source == .own { return version >= notBefore }
+            if source == .own {
+                return version >= moment.notBefore && version.writtenEpoch >= moment.writtenSince
+            }
             return leases?.covers(Int32(about.cell), about.session, at: now) == true
         }
     }

@@ -15,8 +15,10 @@ public enum PeerVersions {
     public static let optionalKeys: UInt16 = 15
     /// Lets an owed delete spare items by their age or expiry (the flags `W`, `Y` and `Z`).
     public static let sparingDeletes: UInt16 = 16
+    /// Lets a reopened address hide older values, and adds the hashes of keys that are not ASCII.
+    public static let addressBounds: UInt16 = 17
     /// The newest version that this release supports.
-    public static let latest = sparingDeletes
+    public static let latest = addressBounds
 
     /// Negotiates the version to use with the sender of `hello`.
     ///

@@ -23,6 +23,8 @@ public struct ServedRequest: Sendable {
     let isUnordered: Bool
     /// True if the deadline passed during this event loop iteration, so the request must not run.
     public let isOverdue: Bool
+    /// The epoch before which the sender's address hides values.
+    @usableFromInline var addressBound: UInt64 = 0
     /// The reason for refusing the request, if any.
     var refusal: ServeGate.Refusal?
     /// True if the request waits for an invalidation and is answered afterwards.

@@ -160,7 +160,10 @@ public struct LoopHandOffs {
                 }
             }
             if let id = own.incoming?.handOff.id {
-                shard.raiseBounds(ofReceiving: id) { table.minVersion(table.route($0, $1)) }
+                let newest = table.topology.addressBounds.newest
+                shard.raiseBounds(ofReceiving: id, newestBound: newest) {
+                    table.minVersion(table.route($0, $1))
+                }
             }
         }
     }

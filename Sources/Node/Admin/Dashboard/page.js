@@ -80,6 +80,7 @@ function judge() {
     return ["warn", `${present - silent.length} of ${present} nodes are responding.`, `Alive, but not reporting their load: ${silent.join(", ")}.`];
   }
   if (errors.points.slice(-10).some((point) => point.values[1] > 0)) return ["warn", "Clients are being refused.", "The node has reached its connection limit. Raise -c or use fewer connections."];
+  if (cluster?.unprotected_because) return ["warn", "Clients may read stale values after an outage.", sentence(cluster.unprotected_because)];
   const uncopied = [...state.uncopied].filter(([, rounds]) => rounds > 2).map(([key]) => key);
   const owners = members.filter((member) => member.in_ring && (member.weight_in_force ?? member.weight) > 0);
   if (uncopied.length && owners.length > 1 && node.hot_keys === "on") {

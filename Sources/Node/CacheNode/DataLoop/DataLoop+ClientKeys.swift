@@ -9,8 +9,10 @@ extension DataLoop {
     mutating func sampleClientKeys() {
         while let position = oneHop.sampler.nextPick(among: batch.count) {
             let entry = batch.entries + position
-            let window = windows[Int(entry.pointee.window)]
-            oneHop.sampler.record(entry.pointee.key, isFromPeer: window.connection.pointee.isPeer)
+            let connection = windows[Int(entry.pointee.window)].connection
+            oneHop.sampler.record(
+                entry.pointee.key, connection: UInt64(UInt(bitPattern: connection)),
+                isFromPeer: connection.pointee.isPeer)
         }
     }
 }

@@ -176,7 +176,8 @@ extension DataLoop {
         switch entry.pointee.step {
         case .requestStart(let request):
             router.beginRequest(
-                request.identifier, deadline: request.deadline, isUnordered: request.isUnordered,
+                request.identifier, of: connection.pointee.node, deadline: request.deadline,
+                isUnordered: request.isUnordered,
                 into: &clients.reply)
             if router.served?.isOverdue == true {
                 batch.skipRequest(from: entry - batch.entries + 1)

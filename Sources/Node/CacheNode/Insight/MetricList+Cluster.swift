@@ -28,6 +28,10 @@ extension MetricList {
             .gauge, by: "state", figures.members.map { ($0.state, $0.count) })
         gauge("kiln_locks", "Locks that are held in the cluster.", figures.locks)
         gauge("kiln_lock_waiters", "Clients waiting for a lock.", figures.lockWaiters)
+        gauge(
+            "kiln_keys_unprotected",
+            "1 if clients may read stale values after an outage; kiln clients says why.",
+            figures.problems.unprotectedKeys == nil ? 0 : 1)
         addOutages(cluster)
         addHandOffs(figures)
         addRaft(figures)
@@ -84,7 +88,7 @@ extension MetricList {
         gauge("kiln_raft_voters", "Voting members.", figures.voters.voters)
         gauge(
             "kiln_disk_full", "1 if the node cannot vote because the disk of --data-dir is full.",
-            figures.isDiskFull ? 1 : 0)
+            figures.problems.isDiskFull ? 1 : 0)
         gauge("kiln_raft_commit_index", "Last committed Raft log index.", figures.commitIndex)
         gauge("kiln_raft_last_index", "Last index in this node's Raft log.", figures.lastIndex)
         gauge(

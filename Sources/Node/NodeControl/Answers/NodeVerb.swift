@@ -63,6 +63,7 @@ package struct NodeVerb: Equatable {
         // Needs only the right to delete keys, which `kiln migrate` has from any machine.
         NodeVerb("discard-absent"),
         NodeVerb("forget", "NAME", .administrators), NodeVerb("leave", "", .administrators),
+        NodeVerb("leave plan", "[NAME]", .administrators),
     ]
 
     /// Finds the verb that a request starts with; nil if there is none.

@@ -184,7 +184,9 @@ final class ClientFollowing {
         var view = ClusterView(owners: owners.map { ClusterView.Owner($0.id, weight: $0.weight) })
         view.function = topology.crossing?.function ?? topology.function
         view.homes = topology.crossing?.homes ?? topology.homes
-        view.forgotten = control.instance.forgotten
+        view.forgotten = control.instance.forgotten + control.instance.state.addresses.retired
+        view.routing = control.instance.state.addresses.routing
+        view.hasFormerRelease = !control.instance.supports(PeerVersions.addressBounds)
         view.hasSuspect = control.instance.swim.members.contains { known in
             known.status != .alive && owners.contains { $0.id == known.id }
         }
@@ -200,6 +202,10 @@ final class ClientFollowing {
         let bytes = ClientMessage.report(outcome.report).protobuf
         for member in topology.members where member.id != control.instance.id {
             send(bytes, to: member.id, control)
+        }
+        // The learner repeats a verdict until the cluster has it.
+        if let routing = outcome.routing, routing != control.instance.state.addresses.routing {
+            control.submit(.clientRouting(routing))
         }
         guard let proposal = outcome.adoption else { return }
         let number = control.nextTicket

@@ -7,10 +7,6 @@ internal import Primitives
 
 /// The leader's report, together with what this node knows of the cluster.
 struct ClientsAnswer {
-    /// The warning for a cluster that follows its clients but keeps all items through an outage.
-    static let keepWarning =
-        "clients with a server list may read stale values after an outage: see `kiln after-outage`"
-
     private let report: ClientReport
     private let topology: Topology
     private let control: ControlThread
@@ -23,9 +19,22 @@ struct ClientsAnswer {
         let isHeld = [.observing, .crossing].contains(report.state)
         if let obstacle, isHeld || obstacle == .off || obstacle == .crossing {
             state = obstacle
+        } else if report.state == .following, !topology.handOffs.isEmpty {
+            state = .crossing
+        } else if report.state == .following, Self.isOutdated(report, control) {
+            state = .changing
         } else {
             state = isHeld ? .learning : report.state
         }
+    }
+
+    /// Returns true if this node now forwards clearly more than the report, a few seconds old,
+    /// says.
+    private static func isOutdated(_ report: ClientReport, _ control: ControlThread) -> Bool {
+        let (keys, forwarded) = control.cluster.samples.rates
+        let own = report.traffic.filter { $0.member == control.instance.id }
+        guard keys >= 50, let reported = oneHopRatio(own) else { return false }
+        return 1 - Double(forwarded) / Double(keys) < reported - 0.15
     }
 
     /// The answer to `kiln clients`.
@@ -43,7 +52,9 @@ struct ClientsAnswer {
         json.add("score", optional: report.scorePerMille.map(Self.ratio))
         json.add("one_hop_ratio", optional: Self.oneHopRatio(report.traffic))
         json.add("expected_one_hop_ratio", optional: report.expectedPerMille.map(Self.ratio))
-        json.add("warnings", warnings)
+        let protection = OutageProtection(topology, control)
+        json.add("routing", Self.word(protection.routing))
+        json.add("warnings", protection.warning.map { [$0] } ?? [])
         json.add("members", topology.members.filter { !$0.isNear }.map(line(of:)))
         return json
     }
@@ -82,19 +93,6 @@ struct ClientsAnswer {
         return line
     }
 
-    private var warnings: [String] {
-        var warnings: [String] = []
-        if topology.ring.afterOutage == .keep, !function.rules.isEmpty {
-            warnings.append(Self.keepWarning)
-        }
-        if report.hidesRule, topology.ring.afterOutage != .forget {
-            warnings.append(
-                "each key arrives at one address only, and no rule explains which; if clients drop"
-                    + " writes while an address is down, use `kiln after-outage forget`")
-        }
-        return warnings
-    }
-
     private var reason: String {
         let name = report.member.map(control.name(of:)) ?? "a member"
         let gain = "following would answer \(Self.percent(report.expectedPerMille)) in one hop"
@@ -124,18 +122,19 @@ struct ClientsAnswer {
                 + " run `kiln forget \(name)`"
         case .unlisted: "clients no longer ask \(name), which gives up its keys in \(wait)"
         case .observing: "\(gain); run `kiln follow on` for that"
-        case .formerRelease: "\(gain), but a node runs a release that cannot follow"
+        case .formerRelease: "\(gain), but a node runs a release that cannot follow this rule"
         case .recentCrossing:
             "\(gain); the next crossing is allowed in \(wait), or after `kiln follow on`"
         case .confirming: "\(gain); keys start to move in \(wait) if that holds"
         case .adopting: "\(gain); keys start to move now"
         case .crossing: "keys are moving; `kiln rebalance` shows the progress"
+        case .changing: "clients have begun to ask other nodes, and the cluster is learning why"
         case .following: "keys are where the clients ask for them"
         }
     }
 
-    /// Returns the state's name with hyphens, such as `no-rule`.
-    private static func word(_ state: FollowState) -> String {
+    /// Returns a case's name with hyphens, such as `no-rule`.
+    private static func word(_ state: some RawRepresentable) -> String {
         "\(state)".map { $0.isUppercase ? "-\($0.lowercased())" : "\($0)" }.joined()
     }
 

@@ -11,6 +11,10 @@ package final class SharedSamples: Sendable {
         var rates: [(keys: Int, forwarded: Int)]
         /// The keys per second that the node should sample.
         var quota = 0
+
+        var total: (keys: Int, forwarded: Int) {
+            rates.reduce((0, 0)) { ($0.0 + $1.keys, $0.1 + $1.forwarded) }
+        }
     }
 
     private let state: Mutex<State>
@@ -35,14 +39,17 @@ package final class SharedSamples: Sendable {
         }
     }
 
+    /// The keys per second that the node's clients ask for, and those that it forwards.
+    var rates: (keys: Int, forwarded: Int) { state.withLock { $0.total } }
+
     /// Returns the node's sample, and sets the quota for the next.
     func take(nextQuota: Int) -> ClientSample {
         let (keys, rate, forwardedRate) = state.withLock { state in
             defer { (state.keys, state.quota) = ([], nextQuota) }
-            let rate = state.rates.reduce(0) { $0 + $1.keys }
-            return (state.keys, rate, state.rates.reduce(0) { $0 + $1.forwarded })
+            return (state.keys, state.total.keys, state.total.forwarded)
         }
         return ClientSample(
-            keys: keys.flatMap(\.unpacked), keyRate: rate, forwardedRate: forwardedRate)
+            keys: keys.flatMap(\.unpacked), connections: keys.flatMap(\.connections), keyRate: rate,
+            forwardedRate: forwardedRate)
     }
 }

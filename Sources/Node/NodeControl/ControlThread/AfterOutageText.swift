@@ -15,6 +15,25 @@ enum AfterOutageText {
             + " `kiln restart` keeps the address open and the items, unless it closes TLS clients"
     }
 
+    /// Describes a new verdict on how clients connect.
+    static func event(_ routing: ClientRouting) -> String {
+        switch routing {
+        case .byKey: "clients use a server list: each key arrives at one address"
+        case .anyNode: "clients ask any node for a key, as behind a balancer"
+        case .mixed: "some keys arrive at one address each, and others at any"
+        case .unknown: "it is not known how clients connect"
+        }
+    }
+
+    /// Says why a member's stop would cost items, and how to keep them.
+    static func cost(of member: Member, _ topology: Topology) -> String {
+        guard topology.ring.afterOutage == .auto, !topology.homeArcs(of: member.id).isEmpty else {
+            return "the cluster discards what clients may ask for there; see `kiln after-outage`"
+        }
+        return "the cluster discards what clients ask for there; take it off their server list, and"
+            + " wait until `kiln clients` says that keys are where the clients ask for them"
+    }
+
     /// Returns a warning if a node's options ask for another setting than its cluster has.
     static func warning(_ configuration: ClusterConfiguration, _ actual: AfterOutage) -> String? {
         let wanted = configuration.ring.afterOutage

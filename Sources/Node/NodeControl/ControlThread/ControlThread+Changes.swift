@@ -22,7 +22,7 @@ extension ControlThread {
                 }
             json.add("done", optional: text)
             if words == ["follow", "on"], instance.topology?.ring.afterOutage == .keep {
-                json.add("warning", ClientsAnswer.keepWarning)
+                json.add("warning", OutageProtection.keepWarning)
             }
         }
         answer(request, json)

@@ -117,6 +117,7 @@ extension ControlThread {
             isHeld ? "this node is serving its keys" : voterCount.whyNothingIsServed
         case .voteGivenUp: "this node has stopped voting"
         case .pinChanged(let command): describe(command)
+        case .clientRoutingChanged(let routing): AfterOutageText.event(routing)
         case .steered(let change): describe(change)
         case .flushed(let prefixes):
             "keys were flushed on all nodes: "
@@ -141,7 +142,9 @@ extension ControlThread {
         case .beginCrossing: "the crossing to another placement of keys has begun"
         case .endCrossing: "the crossing to another placement of keys is complete"
         case .afterOutage(let setting): "after-outage is now \(setting.name)"
-        case .forgetItems(let address, let setting): AfterOutageText.event(address, setting)
+        case .forgetItems(let address, let setting, _): AfterOutageText.event(address, setting)
+        case .clientRouting(let routing): AfterOutageText.event(routing)
+        case .retire(let id): "\(name(of: id)) is leaving for good"
         case .split(let mark): "an arc of the ring is split in two at \(node.shown(mark))"
         case .arrange(let change):
             "key ranges were split at \(change.cuts.count) keys;"
@@ -260,6 +263,7 @@ extension Event {
         case .leaseHeld: .serving
         case .steered: .move
         case .pinChanged: .hotKey
+        case .clientRoutingChanged: .cluster
         case .lockSeized: .lock
         case .flushed: .flush
         case .tableChanged(_, let command):

@@ -69,12 +69,9 @@ extension ControlThread {
             ask(.answer(softly: words[1] == "soft"), request)
         case ("after-outage", 1...2): afterOutage(words.dropFirst().first, request)
         case ("clients", 1), ("follow", 1...2): answerAboutClients(words, request)
-        case ("leave", 1):
-            var json = JSONLine()
-            json.add("schema_version", JSONLine.schemaVersion)
-            json.add("leaving", cluster.member.name)
-            answer(request, json)
-            node.askToStop()
+        case ("leave", 1): leave(request)
+        case ("leave", 2...3) where words[1] == "plan":
+            planStop(of: words.dropFirst(2).first, request)
         default:
             let verb = NodeVerb(of: words)
             let usage = verb?.usage
@@ -92,11 +89,10 @@ extension ControlThread {
         step(.request(request, ticket: ticket))
     }
 
-    /// Asks the coordinator to replicate an arc; a refused request is retried at the next
-    /// evaluation.
-    func replicate(_ mark: ArcMark, _ replicas: [NodeID]) {
-        step(.request(.replicate(mark, replicas), ticket: nextTicket))
+    /// Makes a request whose answer nobody awaits, because it is repeated or can be done without.
+    func submit(_ request: Request) {
         nextTicket += 1
+        step(.request(request, ticket: nextTicket - 1))
     }
 
     func complete(_ ticket: UInt64, _ outcome: Answer) {

@@ -241,7 +241,7 @@ final class ControlThread {
             case .itemsRestamped(let epoch): step(.itemsRestamped(epoch: epoch))
             case .request(let request): handleRequest(request)
             case .abandoned(let request): abandon(request)
-            case .replicate(let mark, let replicas): replicate(mark, replicas)
+            case .replicate(let mark, let replicas): submit(.replicate(mark, replicas))
             case .heatCounted(let operations, let arcs):
                 step(.heatCounted(operations: operations, arcs: arcs))
             case .decided(let decisions, let owner, let isActedOn):

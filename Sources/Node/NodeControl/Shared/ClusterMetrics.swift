@@ -64,9 +64,16 @@ package struct ClusterMetrics: Sendable {
     package var isRebalancingPaused = false
     /// The number of members being drained.
     package var draining = 0
+    package var problems = Problems()
+    package var firstShare = FirstShare()
+}
+
+/// The conditions that need an operator.
+package struct Problems: Sendable {
     /// True if the node has given up its vote, because the disk of its data directory is full.
     package var isDiskFull = false
-    package var firstShare = FirstShare()
+    /// The reason why clients may read stale values after an outage, if they may.
+    package var unprotectedKeys: String?
 }
 
 extension ClusterMetrics {
@@ -103,7 +110,10 @@ extension ClusterMetrics {
         handOffsSwitched = handOffs.count - handOffsCopying
         isRebalancingPaused = instance.state.operatorOverrides.isPaused
         draining = instance.state.operatorOverrides.drains.count
-        isDiskFull = control.disk != nil && !instance.hasDisk
+        problems.isDiskFull = control.disk != nil && !instance.hasDisk
+        problems.unprotectedKeys = instance.topology.flatMap {
+            OutageProtection($0, control).warning
+        }
         firstShare.update(instance, at: control.now)
     }
 }

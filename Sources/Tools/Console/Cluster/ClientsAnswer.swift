@@ -11,11 +11,19 @@ struct ClientsAnswer: ClusterAnswer {
         let oneHopRatio, homeShare: Double?
     }
 
+    private static let routings = [
+        "by-key": "one address for each key, as with a server list",
+        "any-node": "any node, as behind a balancer",
+        "mixed": "one address for some keys, and any node for others",
+    ]
+
     let mode, reason, placement: String
     let rules: [Rule]
     let listsOtherServers: Bool
     let sampledKeys: Int
     let score, oneHopRatio: Double?
+    /// The way in which clients connect; nil from an older release.
+    let routing: String?
     let warnings: [String]
     let members: [Member]
 
@@ -27,6 +35,7 @@ struct ClientsAnswer: ClusterAnswer {
                 "clients hash by", rule.rule + (libraries.isEmpty ? "" : " (like \(libraries))")
             )
         }
+        if let text = routing.flatMap({ Self.routings[$0] }) { lines.append(("clients ask", text)) }
         if listsOtherServers { lines.append(("server list", "has servers outside this cluster")) }
         let predicted = score.map { "; the rules predict \(percentage($0))" } ?? ""
         lines += [

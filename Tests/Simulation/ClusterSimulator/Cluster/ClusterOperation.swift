@@ -76,6 +76,8 @@ final class ClusterOperation {
     var isOwed = false
     /// True if a copy answered the read while copies of forgotten items were being recalled.
     var mayReadRecalledCopy = false
+    /// The bound of the address at which the command was read; 0 if it had none.
+    var addressBound: UInt64 = 0
 
     init(
         number: Int, client: Int = -1, kind: Kind, key: Int, isQuiet: Bool, keysBehind: Int = 0,

@@ -10,6 +10,14 @@ import Storage
 struct StoredValue: Equatable {
     var value: String
     var version: UInt64
+
+    /// True if a warm return or a crossing has given the value its version.
+    var isRenewed: Bool { Version(value: version).isRenewed }
+}
+
+extension Version {
+    /// True if the value was written in an earlier epoch than that of the version.
+    var isRenewed: Bool { writtenEpoch < epoch }
 }
 
 /// One shard with its memory.

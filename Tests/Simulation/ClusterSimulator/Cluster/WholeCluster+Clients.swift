@@ -171,6 +171,7 @@ extension WholeCluster {
         world.note("client \(number) is told \(reply) to #\(operation.number)")
         guard let connection = clients[number].connection else { return }
         try judgeReopened(operation, reply, over: connection)
+        try judgeHidden(operation, reply, over: connection)
         if try !judgeSoftAnswer(reply, to: operation, over: connection, before: later) {
             try ledger.answered(operation, reply)
             PromiseLedger.order(later, behind: operation, reply) {

@@ -256,6 +256,9 @@ extension WholeCluster {
             let isSoft = nodes[index].process?.table?.topology.ring.answersSoftly == true
             try ask(.answer(softly: !isSoft), at: index)
         case 993..<995: try ask(.afterOutage(pool.drawSetting()), at: index)
+        case 995...:
+            try ask(
+                .clientRouting(pool.random.pick([.byKey, .byKey, .anyNode]) ?? .byKey), at: index)
         case 95..<105: try split(at: index)
         case 105..<125: try replicate(at: index)
         case 125..<325: runShort(index)

@@ -127,8 +127,6 @@ extension WholeCluster {
 
     /// Checks that the items a process kept from an earlier ownership are up to date once the
     /// hand-off has delivered the last changes.
-    ///
-    /// Kept items carry the first version of an epoch, which is never minted for a write.
     private mutating func judgeKeptItems(
         of arrival: ClusterArrival, _ process: ClusterProcess, _ loop: ClusterLoop
     ) throws(Finding) {
@@ -138,7 +136,7 @@ extension WholeCluster {
             // Other arcs may hold items left over from earlier hand-offs.
             guard arcs.contains(word.span.bytes, KeyHash(of: word.span.bytes)),
                 let item = stored(key, in: process, at: loop.clock),
-                item.version & (1 << Version.counterBits - 1) == 0,
+                item.isRenewed,
                 ledger.latest(key) != item
             else { continue }
             world.coverage.add(.itemsKept)

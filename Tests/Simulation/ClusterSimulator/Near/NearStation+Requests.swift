@@ -90,7 +90,7 @@ extension NearStation {
         let wire = WireCommand(text: text)
         let key = Array(text.drop { $0 != 32 }.dropFirst().prefix { $0 > 32 })
         router.beginRequest(
-            header.identifier, deadline: header.deadline,
+            header.identifier, of: nil, deadline: header.deadline,
             isUnordered: header.kind == .unorderedRead, into: &reply)
         let execution = wire.withCommand(key) { command -> Execution? in
             let place = router.place(command.key, command.hash, isRead: false, isPeer: true)

@@ -37,6 +37,7 @@ public enum CoverageEvent: Int, CaseIterable, Sendable {
     case slowReplies, returnsAwaited
     case abandonedValuesRefused, abandonedValuesFollowed
     case addressesClosed, addressesReopened, commandsAtReopened, failovers, droppedWritesRead
+    case commandsUnderBounds, valuesHidden, renewedValuesHidden
     case connectionsReset, connectionsCut, binaryResponses, touches, oversizeValues
     case uploads, uploadsBuffered, uploadsRedirected, clientFlushes, flushesAwaited
     // Whole nodes: hot copies.
@@ -141,6 +142,7 @@ extension CoverageEvent {
         .slowReplies, .returnsAwaited,
         .abandonedValuesRefused, .abandonedValuesFollowed,
         .addressesClosed, .addressesReopened, .commandsAtReopened, .failovers, .droppedWritesRead,
+        .commandsUnderBounds, .valuesHidden, .renewedValuesHidden,
         .clocksReadEarly, .connectionsCut, .binaryResponses, .touches, .oversizeValues, .uploads,
         .uploadsBuffered, .uploadsRedirected, .clientFlushes, .flushesAwaited,
         .fillsGranted, .fillsStored, .fillsRefused, .fillsReleased, .fillsHeldBack,

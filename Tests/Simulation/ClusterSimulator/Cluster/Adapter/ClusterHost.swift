@@ -67,7 +67,8 @@ final class ClusterHost: RouterHost {
         _ command: QueuedCommand, in shard: inout ShardInstance, at now: Moment,
         reply: inout ReplyBuffer
     ) -> (result: CommandResult, isRetrieval: Bool) {
-        let now = Moment(now.clocks, notBefore: memory.bound(now.notBefore))
+        let now = Moment(
+            now.clocks, notBefore: memory.bound(now.notBefore), writtenSince: now.writtenSince)
         let snapshot = ClusterExecution.Snapshot(command.key, in: &shard, at: now)
         let start = reply.bytes.count
         let outcome = shard.run(command, parser: RequestParser().forNodes, at: now, reply: &reply)

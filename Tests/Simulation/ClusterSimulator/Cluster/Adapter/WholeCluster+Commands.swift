@@ -16,6 +16,7 @@ extension WholeCluster {
         try closeCutConnections(loop)
         guard connection.isOpen, isRead(operation, of: connection, loop) else { return }
         compose(for: connection.number, loop)
+        operation.addressBound = loop.gate?.table.addressBound ?? 0
         if connection.hasGivenUp, operation.sent.command.verb.hasDataBlock {
             return try refuseAbandoned(operation, connection, loop)
         }
@@ -89,7 +90,7 @@ extension WholeCluster {
         }
         try takeNote(of: frame, header, loop)
         loop.router.beginRequest(
-            header.identifier, deadline: header.deadline,
+            header.identifier, of: frame.node, deadline: header.deadline,
             isUnordered: header.kind == .unorderedRead,
             into: &loop.reply)
         for line in loop.router.served?.isOverdue == true ? [] : frame.lines {
@@ -203,8 +204,10 @@ extension WholeCluster {
                 loop.router.readHot($0, notBefore: notBefore, of: end.routing, reply: &loop.reply)
             }
         }
+        let bound = loop.router.addressBound(of: end.routing)
         let snapshot = ClusterExecution.Snapshot(
-            key, in: &shard.shard, at: Moment(loop.clocks, notBefore: notBefore))
+            key, in: &shard.shard,
+            at: Moment(loop.clocks, notBefore: notBefore, writtenSince: bound))
         let execution = end.wire(of: operation).withCommand(key, isPart: isPart) {
             loop.router.execute(
                 $0, of: &end.routing, notBefore: notBefore, in: &shard.shard, reply: &loop.reply)

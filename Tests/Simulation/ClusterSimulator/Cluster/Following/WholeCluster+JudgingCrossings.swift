@@ -1,6 +1,7 @@
 // Checks crossings, renewals and purges. A lost item breaks no promise to clients, and a wrong
 // table leads to a stale read only in rare interleavings, so the observer looks at both directly.
 
+import ControlPlane
 import DataPlane
 import Placement
 import Primitives
@@ -133,12 +134,16 @@ extension WholeCluster {
                 guard counts, ledger.latest(key)?.version == old.cas else { continue }
                 throw Finding("a purge spares what its node serves", "key-\(key): \(name)")
             }
-            // Deferred commands change values or grant fills, and a warm return keeps items under
-            // the first version of an epoch.
+            // Deferred commands change values or grant fills, and a warm return renews the items
+            // of arcs that are arriving.
+            let isArriving = loop.gate?.table.topology.handOffs.contains {
+                $0.target == process.control.id
+                    && arcSet(of: $0).contains(word.span.bytes, hashes[key])
+            }
             guard new.value == old.value, !new.isStub, new.version != old.version,
-                new.version.value & (1 << Version.counterBits - 1) != 0
+                counts || isArriving != true
             else { continue }
-            guard counts, new.version.value >> Version.counterBits == shard.epoch else {
+            guard counts, new.version.epoch == shard.epoch else {
                 throw Finding("a renewal is like a write of what counts", "key-\(key): \(name)")
             }
             world.note("key-\(key) is renewed: \(name)")

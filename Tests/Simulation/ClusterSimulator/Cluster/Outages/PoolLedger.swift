@@ -30,6 +30,8 @@ struct PoolLedger {
     /// The newest table seen, and the newest epoch in which items were forgotten.
     var table: Topology?
     var forgettingEpoch: UInt64 = 0
+    /// For each address bound's epoch, the start of the process that reopened the address.
+    var reopenings: [UInt64: Int64] = [:]
 
     init(_ options: SimulationOptions, keys: Int) {
         random = SeededGenerator(seed: options.seed, purpose: 61)
@@ -49,6 +51,9 @@ struct MemcachedPool {
     var servers: [[Int: String]]
     /// The current value of each key; a key is absent if no server has ever seen that value.
     var origin: [Int: String] = [:]
+
+    /// If the cluster relies on the keys' homes, the time since which they must be unchanged.
+    var homesAsOf: Int64?
 
     init(count: Int) { servers = Array(repeating: [:], count: count) }
 

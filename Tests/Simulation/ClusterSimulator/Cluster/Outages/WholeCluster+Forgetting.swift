@@ -122,13 +122,15 @@ extension WholeCluster {
             }
             let heirs = victims.filter { $0.hasDisk && $0.keeper.usesMemoryFile }
             if let victim = pool.random.pick(heirs.isEmpty ? victims : heirs) {
-                try takeDown(victim)
+                let own = keys.indices.filter { pool.homes[$0].home.includes(victim.index) }
+                try takeDown(victim, askedFor: own, isForgotten: true)
             }
         }
+        if pool.random.chance(permille: 300) { try dropWritesByUnknownHash() }
         try choose(.keep)
     }
 
-    private mutating func choose(_ setting: AfterOutage) throws(Finding) {
+    mutating func choose(_ setting: AfterOutage) throws(Finding) {
         let end = world.now + ClusterSimulation.recovery
         while pool.table?.ring.afterOutage != setting {
             guard world.now < end else {
@@ -140,11 +142,18 @@ extension WholeCluster {
         try settle(within: ClusterSimulation.recovery, "a cluster follows its setting")
     }
 
-    private mutating func takeDown(_ node: ClusterNode) throws(Finding) {
-        guard let bootID = node.process?.bootID else { return }
-        let (home, began) = (node.index, world.now)
-        let own = keys.indices.filter { pool.homes[$0].home.includes(home) }
+    /// Stops and starts a node, and returns the memcached pool that saw the same commands.
+    ///
+    /// Only forgetting protects the reads of a client that fails over, so `isForgotten` adds them.
+    @discardableResult
+    mutating func takeDown(
+        _ node: ClusterNode, askedFor own: [Int], isForgotten: Bool
+    ) throws(Finding) -> MemcachedPool {
         var model = MemcachedPool(count: nodes.count)
+        guard let bootID = node.process?.bootID else { return model }
+        let home = node.index
+        model.homesAsOf = isForgotten ? world.now : nil
+        let began = world.now
         for key in own { try write(key, at: home, &model) }
         world.note("drill: the address of \(node.name) closes under a hashing client")
         // Keep the machine down until the drill starts it.
@@ -158,20 +167,21 @@ extension WholeCluster {
         // The application changes these keys, and its client drops the writes.
         (model.servers[home], model.origin) = ([:], [:])
         if isOrderly || pool.random.chance(permille: 750), try awaitRemoval(of: node, bootID) {
-            try failOver(own, from: home, since: began, &model)
+            try failOver(own, from: home, reads: isForgotten, &model)
         }
         isShuttingDown = false
         try start(home)
         let end = world.now + ClusterSimulation.recovery
         var pause: Int64 = 2_000_000
         while unrest != nil, world.now < end, let key = pool.random.pick(own) {
-            try read(key, at: home, since: began, model)
+            try read(key, at: home, model)
             try run(until: world.now + pause)
             pause += pause / 8
         }
         try run(until: world.now + Self.installing)
         try settle(within: ClusterSimulation.recovery, "an address reopens")
-        for key in own { try read(key, at: home, since: began, model) }
+        for key in own { try read(key, at: home, model) }
+        return model
     }
 
     /// Waits until the cluster has dealt with a node's absence; false if it cannot remove the node.
@@ -192,11 +202,11 @@ extension WholeCluster {
 
     /// Reads and fills keys at the next address, while another worker still drops their writes.
     private mutating func failOver(
-        _ own: [Int], from home: Int, since began: Int64, _ model: inout MemcachedPool
+        _ own: [Int], from home: Int, reads: Bool, _ model: inout MemcachedPool
     ) throws(Finding) {
         let next = (home + 1) % nodes.count
         for key in own where pool.random.chance(permille: 600) {
-            try read(key, at: next, since: began, model)
+            if reads { try read(key, at: next, model) }
             try write(key, at: next, &model)
             for reader in nodes.indices where reader != home {
                 _ = try carryOut(.gets, key, at: reader)
@@ -213,13 +223,14 @@ extension WholeCluster {
         (model.servers[server][key], model.origin[key]) = (value, value)
     }
 
-    private mutating func read(
-        _ key: Int, at server: Int, since began: Int64, _ model: MemcachedPool
+    mutating func read(
+        _ key: Int, at server: Int, _ model: MemcachedPool
     ) throws(Finding) {
         let (operation, reply) = try carryOut(.gets, key, at: server)
         world.coverage.add(.droppedWritesRead)
         guard case .hit(let value, _) = reply, !model.allows(value, of: key, at: server),
-            !operation.mayReadRecalledCopy, pool.homes[key].since <= began
+            model.homesAsOf.map({ !operation.mayReadRecalledCopy && pool.homes[key].since <= $0 })
+                ?? true
         else { return }
         throw Finding(
             "no value is staler than on memcached",

@@ -174,8 +174,7 @@ extension WholeCluster {
         if process.arrival == nil {
             // No hand-off can have brought the item.
             world.coverage.add(source == .memoryFile ? .keptInMemoryServed : .keptOnDiskServed)
-        } else if before.version & (1 << Version.counterBits - 1) == 0 {
-            // Only items that a returning node keeps get the first version of an epoch.
+        } else if before.isRenewed {
             world.coverage.add(.keptWhileAwayServed)
         }
     }

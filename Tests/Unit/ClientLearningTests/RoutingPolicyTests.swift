@@ -1,0 +1,161 @@
+import HashingClients
+import Placement
+import Primitives
+import Testing
+
+@testable import ClientLearning
+
+/// Tells server lists from balancers by the nodes and connections at which keys arrive.
+@Suite struct RoutingPolicyTests {
+    private struct Request {
+        var key: String
+        var node: Int
+        var connection = 0
+    }
+
+    /// A leader that sees 30 requests a second.
+    private struct Leader {
+        var view = ClusterView(owners: (0..<3).map { ClusterView.Owner(LearningCluster.id($0)) })
+        private var observer = ClientObserver(FollowTimes(), seed: 1)
+        private var random = SeededGenerator(seed: 1)
+        private var time: Int64 = 0
+
+        /// Returns the stored verdict after some seconds of the requests for random numbers.
+        mutating func see(seconds: Int = 60, _ requests: (Int) -> [Request]) -> ClientRouting {
+            for _ in 0..<seconds {
+                let all = (0..<30).flatMap { _ in requests(Int(random.next() >> 24)) }
+                let samples = (0..<3).map { node in
+                    let own = all.filter { $0.node == node }
+                    let sample = ClientSample(
+                        keys: own.map { Array($0.key.utf8) },
+                        connections: own.map { UInt8($0.connection) }, keyRate: own.count)
+                    return (LearningCluster.id(node), sample)
+                }
+                time += 1_000_000_000
+                let outcome = observer.step(samples, view, at: Instant(nanoseconds: time))
+                view.routing = outcome.routing ?? view.routing
+            }
+            return view.routing
+        }
+    }
+
+    private func verdict(_ requests: (Int) -> [Request]) -> ClientRouting {
+        var leader = Leader()
+        return leader.see(requests)
+    }
+
+    /// Sends a key to the node that a hash unknown to Kiln chooses for `hashed`.
+    private static func listed(_ key: String, by hashed: String? = nil, worker: Int = 0) -> Request
+    {
+        let hash = KeyHash(of: Array("\(hashed ?? key)!".utf8).span.bytes)
+        return Request(key: key, node: Int(hash.value % 3), connection: worker)
+    }
+
+    /// Returns a name like a session's, which no weak hash relates to the number.
+    private static func name(_ number: Int) -> String {
+        String(KeyHash(of: Array("\(number)".utf8).span.bytes).value, radix: 36)
+    }
+
+    private static func balanced(_ key: String, worker: Int) -> Request {
+        Request(key: key, node: worker % 3, connection: worker)
+    }
+
+    @Test(arguments: [20, 3_000, 30_000], [1, 12])
+    func anUnknownHashIsAServerList(keys: Int, workers: Int) {
+        let found = verdict { [Self.listed("k\($0 % keys)", worker: $0 / keys % workers)] }
+        #expect(found == .byKey)
+    }
+
+    @Test func hashTagsAndAKeyOnEveryServerAreAServerList() {
+        let found = verdict { number in
+            let tag = "\(number % 30)"
+            return [
+                Self.listed("{\(tag)}:\(number / 30 % 20)", by: tag),
+                Request(key: "flush_number", node: number % 7 % 3),
+            ]
+        }
+        #expect(found == .byKey)
+    }
+
+    @Test func aKnownRuleNeedsNoRepeatedKeys() {
+        let client = GeneratedClient(.gomemcache, servers: [1, 1, 1, 0, 2], keyCount: 1 << 40)
+        var cluster = LearningCluster(nodes: 3, [client], rate: 300)
+        cluster.run(seconds: 10)
+        #expect(cluster.report.state == .unbalanced && cluster.view.routing == .byKey)
+    }
+
+    @Test(arguments: [2, 3, 12])
+    func sharedKeysShowABalancer(workers: Int) {
+        let found = verdict { [Self.balanced("k\($0 % 1_000)", worker: $0 / 1_000 % workers)] }
+        #expect(found == .anyNode)
+    }
+
+    @Test(arguments: [1, 3, 6, 12])
+    func keysOfOneConnectionEachProveNothing(workers: Int) {
+        let found = verdict { number in
+            let worker = number / 100 % workers
+            return [
+                Self.balanced(
+                    "worker\(worker):\(Self.name(number % (100 * workers)))", worker: worker)
+            ]
+        }
+        #expect(found == .unknown)
+    }
+
+    @Test func stickySessionsAndFillsAfterMissesProveNothing() {
+        #expect(verdict { [Self.balanced(Self.name($0 % 500), worker: $0 % 500 % 23)] } == .unknown)
+        let fills = verdict {
+            Array(repeating: Self.balanced("k\($0)", worker: $0 % 997 % 3), count: 2)
+        }
+        #expect(fills == .unknown)
+    }
+
+    @Test func bothWaysTogetherAreMixed() {
+        let found = verdict {
+            [Self.listed("a\($0 % 300)"), Self.balanced("b\($0 % 300)", worker: $0 / 300 % 12)]
+        }
+        #expect(found == .mixed)
+    }
+
+    @Test func aServerListOutlastsItsChangeButNotABalancer() {
+        var leader = Leader()
+        #expect(leader.see { [Self.listed("k\($0 % 300)")] } == .byKey)
+        for _ in 0..<20 {
+            #expect(
+                leader.see(seconds: 10) { [Self.listed("k\($0 % 300)", by: "\($0 % 300)")] }
+                    == .byKey)
+        }
+        let balancer = { [Self.balanced("k\($0 % 300)", worker: $0 / 300 % 12)] }
+        #expect(leader.see(seconds: 100, balancer) == .byKey)
+        #expect(leader.see(seconds: 100, balancer) == .anyNode)
+    }
+
+    @Test func nothingIsStoredWhileAMemberRunsTheFormerRelease() {
+        var leader = Leader()
+        leader.view.hasFormerRelease = true
+        #expect(leader.see { [Self.listed("k\($0 % 300)")] } == .unknown)
+    }
+
+    @Test(arguments: [GeneratedClient.Library.gomemcache, .dalli])
+    func aShorterListIsNeverReportedAsFollowed(library: GeneratedClient.Library) {
+        var cluster = LearningCluster(
+            nodes: 4, [GeneratedClient(library, servers: [0, 1, 2, 3])], rate: 1_000)
+        cluster.run(seconds: 90)
+        #expect(cluster.report.state == .following)
+        cluster.clients = [GeneratedClient(library, servers: [0, 1, 2])]
+        for _ in 0..<20 {
+            cluster.run(seconds: 1)
+            #expect(cluster.report.state != .following)
+        }
+    }
+
+    @Test(arguments: [true, false])
+    func aVariantOfAHashWaitsForTheUpgrade(hasFormerRelease: Bool) {
+        let client = GeneratedClient(.pylibmc, servers: [0, 1, 2], prefix: "jürgen:")
+        var cluster = LearningCluster(nodes: 3, [client], rate: 150)
+        cluster.view.hasFormerRelease = hasFormerRelease
+        cluster.run(seconds: 45)
+        #expect(cluster.report.function.text == "oaatsigned-mod-3")
+        #expect(cluster.report.state == (hasFormerRelease ? .formerRelease : .following))
+    }
+}
