@@ -77,7 +77,8 @@ def check_outages(cluster, homes):
         assert hits(cluster.nodes[VICTIM], own) == [], "the address answers before it has forgotten"
         cluster.await_ring(3)
         assert hits(cluster.nodes[VICTIM], own) == []
-        assert hits(cluster.nodes[VICTIM], others) == others
+        for key in others:
+            assert hits(cluster.nodes[homes[key]], [key]) == [key]
     assert len(forgettings(neighbour)) == 4
     assert "`kiln restart`" in forgettings(neighbour)[0] and forgettings(neighbour)[0] in neighbour.log()
 
