@@ -68,16 +68,19 @@ public struct ClientObserver: Sendable {
             homeCheck = HomeCheck()
             restartScores()
         }
+        let round = cluster.hasSuspect ? [] : requests(of: samples)
+        let homes = round.map {
+            cluster.homes.home(at: cluster.function.position(of: $0.key.bytes.span.bytes, $0.hash))
+        }
         if let member = cluster.outage {
             // Clients fail over or drop requests now, and did so before the outage was noticed.
             model = ClientModel(policy.times)
-            (repeated, routing) = (RepeatedKeys(), RoutingPolicy(policy.times))
             restartScores()
             verdict = FollowPolicy.Verdict(state: .outage, member: member)
-            return Outcome(report: report(cluster, at: now))
+            let found = decideRouting(round, homes: homes, cluster, at: now)
+            return Outcome(report: report(cluster, at: now), routing: found)
         }
-        let round = cluster.hasSuspect ? [] : requests(of: samples)
-        if !round.isEmpty { learn(from: round, cluster, at: now) }
+        if !round.isEmpty { learn(from: round, homes: homes, cluster, at: now) }
         if let proposal = model.proposal {
             verdict = policy.decide(proposal, fresh, cluster, at: now)
         } else if model.keys.count > 0 {
@@ -88,26 +91,25 @@ public struct ClientObserver: Sendable {
         }
         if verdict.state == .following, homeCheck.disagrees { verdict.state = .changing }
         let adoption = verdict.state == .adopting ? model.proposal : nil
-        let found = round.isEmpty ? nil : decideRouting(cluster, at: now)
+        let found = decideRouting(round, homes: homes, cluster, at: now)
         return Outcome(report: report(cluster, at: now), adoption: adoption, routing: found)
     }
 
-    private mutating func decideRouting(_ cluster: ClusterView, at now: Instant) -> ClientRouting? {
-        var hints = RoutingPolicy.Hints(alternations: { [keys = model.keys] in keys.alternations })
-        if let proposal = model.proposal, fresh.samples >= FollowPolicy.leastSamples {
-            (hints.score, hints.coverage) = (fresh.score, proposal.coverage)
-        }
-        let found = routing.decide(repeated, hints, stored: cluster.routing, at: now)
-        return cluster.hasFormerRelease ? nil : found
-    }
-
-    private mutating func learn(from round: [Request], _ cluster: ClusterView, at now: Instant) {
-        let homes = round.map {
-            cluster.homes.home(at: cluster.function.position(of: $0.key.bytes.span.bytes, $0.hash))
-        }
+    /// Notes where a round's keys have arrived, and returns a new verdict on the clients' routing.
+    private mutating func decideRouting(
+        _ round: [Request], homes: [NodeID?], _ cluster: ClusterView, at now: Instant
+    ) -> ClientRouting? {
+        guard !round.isEmpty else { return nil }
         for (request, home) in zip(round, homes) {
             repeated.add(request, isFollowed: home != nil, at: now)
         }
+        let coverage = fresh.samples < FollowPolicy.leastSamples ? nil : model.proposal?.coverage
+        return routing.decide(repeated, predicted: fresh.score * (coverage ?? 0), cluster, at: now)
+    }
+
+    private mutating func learn(
+        from round: [Request], homes: [NodeID?], _ cluster: ClusterView, at now: Instant
+    ) {
         let agreed = !homeCheck.disagrees
         homeCheck.add(round, homes: homes)
         if agreed && homeCheck.disagrees { model.alert(at: now) }

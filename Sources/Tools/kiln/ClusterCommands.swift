@@ -142,7 +142,8 @@ struct LeaveCommand: ParsableCommand {
         abstract: "Make a node leave its cluster gracefully and stop.",
         discussion: """
             The node stops as it does on SIGTERM, and the cluster does not expect it back. The \
-            command says first if items would be lost. Requires a local connection or the admin \
+            command says first if the cluster would discard items; drain a large node before, or \
+            --drain-timeout may cut its hand-offs short. Requires a local connection or the admin \
             right.
             """)
 

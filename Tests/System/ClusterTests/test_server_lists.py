@@ -72,6 +72,7 @@ def reboot(cluster, number, by):
 def test_an_address_serves_nothing_older_to_a_client_with_an_unknown_hash():
     with ListedCluster() as cluster:
         read_until(cluster, unknown_hash, routing="by-key", state="no-rule", warnings=[])
+        assert "clients that fail over" in run_kiln("clients", "--server", cluster.nodes[0].name).stdout
         own = {key for key in KEYS if unknown_hash(key) == VICTIM}
         for by in (signal.SIGTERM, signal.SIGKILL):
             store(cluster, unknown_hash)
@@ -87,6 +88,19 @@ def test_an_address_serves_nothing_older_to_a_client_with_an_unknown_hash():
         assert not found(cluster, unknown_hash, own), "a restart in place has lifted the bound"
         store(cluster, unknown_hash, own)
         assert found(cluster, unknown_hash, own) == own
+
+
+def test_a_node_of_another_name_hides_what_its_crashed_predecessor_served():
+    with Cluster([1, 1, 1]) as cluster:
+        read_until(cluster, unknown_hash, routing="by-key")
+        store(cluster, unknown_hash)
+        crashed = cluster.nodes[VICTIM]
+        crashed.kill()
+        flags = ["-p", str(crashed.port), "--node-name", "n7", "--peer-listen", "127.0.0.1:0"]
+        cluster.nodes[VICTIM] = cluster.launch(VICTIM, [*flags, "--join", cluster.nodes[0].peer])
+        crashed.stop()
+        cluster.await_ring(3)
+        assert {unknown_hash(key) for key in found(cluster, unknown_hash)} == {0, 2}
 
 
 def test_a_rolling_reboot_behind_a_balancer_keeps_the_items():

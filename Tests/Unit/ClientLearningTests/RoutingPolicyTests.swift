@@ -110,6 +110,35 @@ import Testing
         #expect(fills == .unknown)
     }
 
+    @Test func fewStickyWorkersAndABulkLoadProveNothing() {
+        var leader = Leader()
+        _ = leader.see(seconds: 10) { [Self.balanced(Self.name($0 % 300), worker: 99)] }
+        #expect(leader.see { [Self.balanced(Self.name($0 % 300), worker: $0 % 6)] } != .byKey)
+    }
+
+    @Test func workersThatSpreadTheirOwnKeysHaveAServerList() {
+        #expect(verdict { [Self.listed("w\($0 % 4):\($0 / 4 % 150)", worker: $0 % 4)] } == .byKey)
+    }
+
+    @Test func aServerListIsRecognizedDuringAnOutage() {
+        var leader = Leader()
+        leader.view.outage = LearningCluster.id(1)
+        #expect(leader.see { [Self.balanced("b\($0 % 300)", worker: $0 / 300 % 12)] } == .unknown)
+        #expect(leader.see(seconds: 120) { [Self.listed("k\($0 % 300)")] } == .byKey)
+    }
+
+    @Test func aSmallListBesideABalancerAndTwoOrdersOfAListAreMixed() {
+        let minority = verdict {
+            [Self.listed("a\($0 % 20)"), Self.balanced("b\($0 % 200)", worker: $0 / 200 % 12)]
+        }
+        let orders = verdict { number in
+            var request = Self.listed("k\(number % 200)", worker: number / 200 % 2)
+            if request.connection == 1 { request.node = 2 - request.node }
+            return [request]
+        }
+        #expect(minority == .mixed && orders == .mixed)
+    }
+
     @Test func bothWaysTogetherAreMixed() {
         let found = verdict {
             [Self.listed("a\($0 % 300)"), Self.balanced("b\($0 % 300)", worker: $0 / 300 % 12)]

@@ -63,7 +63,7 @@ import Testing
         }
         let aboutAddresses: [Command] = [
             .clientRouting(.mixed), .retire(NodeID(7)),
-            .forgetItems(ClientAddress(Self.member("b"), isOpen: true), .auto, hidingAt: NodeID(7)),
+            .forgetItems(ClientAddress(member("b"), isOpen: true), .auto, hidingAt: NodeID(7)),
         ]
         for command in PartsTests.commands + aboutAddresses + Self.lockCommands.map({ .lock($0) }) {
             let bytes = try schema.pass(command.protobuf, as: "Command")

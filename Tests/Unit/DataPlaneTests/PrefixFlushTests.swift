@@ -218,6 +218,24 @@ import Testing
         }
     }
 
+    /// The target learns of the flush in a later epoch than the source wrote the items in.
+    @Test("an item that gets a new version keeps its age if an address hides it")
+    func handOffsOfHiddenItems() {
+        let link = HandOffLink()
+        link.source.shard.adopt(epoch: 1)
+        link.target.shard.adopt(epoch: 2)
+        for side in [link.source, link.target] { _ = learn([flush("a:", 8)], side) }
+        for key in Self.keys { _ = link.source.run("set \(key) 0 0 1\r\nx\r\n") }
+        link.begin()
+        link.target.shard.raiseBounds(ofReceiving: HandOffLink.id, newestBound: 2) { _, _ in .lowest
+        }
+        link.settle()
+        link.finish()
+        let versions = Self.keys.compactMap { link.target.picture(of: $0)?.attributes.version }
+        #expect(versions.count { $0.writtenEpoch == 1 } == Self.keys.count)
+        #expect(versions.contains { $0.epoch == HandOffLink.id })
+    }
+
     /// An item that got a new version on the target would be below the lowest valid version.
     @Test("nothing comes before the target counts in the hand-off's epoch")
     func handOffsWaitForTheirEpoch() {

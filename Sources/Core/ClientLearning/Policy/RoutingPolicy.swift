@@ -7,16 +7,6 @@ internal import Primitives
 
 /// The leader's conditions for a verdict on the clients' routing.
 struct RoutingPolicy: Sendable {
-    /// The evidence besides the repeated keys.
-    struct Hints {
-        /// The share of different keys that the best rule predicts, among those it applies to.
-        var score = 0.0
-        /// The share of the keys that the rule applies to.
-        var coverage = 0.0
-        /// Returns how often the member changes from one sampled key to the next in sorted order.
-        var alternations: () -> Int = { 0 }
-    }
-
     /// The number of repeated keys below which they prove nothing.
     static let leastKeys = 12
 
@@ -26,43 +16,50 @@ struct RoutingPolicy: Sendable {
 
     init(_ times: FollowTimes) { self.times = times }
 
-    /// Returns the verdict that should replace `stored` now, if any.
+    /// Returns the verdict that should be stored now, if any.
+    ///
+    /// `predicted` is the share of all different keys whose member the best rule predicts.
     mutating func decide(
-        _ keys: RepeatedKeys, _ hints: Hints, stored: ClientRouting, at now: Instant
+        _ keys: RepeatedKeys, predicted: Double, _ cluster: ClusterView, at now: Instant
     ) -> ClientRouting? {
-        let (all, unfollowed) = keys.tallies(at: now)
-        var found = Self.routing(all, hints)
+        let repeated = keys.repeated(at: now)
+        var found = Self.routing(repeated, predicted: predicted)
         // The homes protect the followed keys, so an application behind a balancer may join them.
-        if found == .mixed, Self.routing(unfollowed, Hints()) == .anyNode { found = .anyNode }
-        if found != latest.routing { latest = (found, now) }
-        guard found != stored, found != .unknown else { return nil }
-        guard stored != .byKey else {
-            let isOver =
-                found == .anyNode && now >= latest.since.advanced(by: times.confirmsAnyNode)
-            return isOver ? found : nil
+        if found == .mixed, Self.routing(repeated.filter { !$0.isFollowed }) == .anyNode {
+            found = .anyNode
         }
-        let isProven = found == .byKey && hints.score >= FollowPolicy.leastScore
-        return isProven || now >= latest.since.advanced(by: times.confirmsHomes) ? found : nil
+        // Keys move while clients fail over.
+        if cluster.outage != nil, found != .byKey { found = .unknown }
+        if found != latest.routing { latest = (found, now) }
+        guard found != cluster.routing, found != .unknown, !cluster.hasFormerRelease else {
+            return nil
+        }
+        let held = latest.since.duration(to: now)
+        guard cluster.routing != .byKey else {
+            return found == .anyNode && held >= times.confirmsAnyNode ? found : nil
+        }
+        let isProven = found == .byKey && predicted >= FollowPolicy.leastScore
+        return isProven || held >= times.confirmsHomes ? found : nil
     }
 
-    private static func routing(_ keys: RepeatedKeys.Tally, _ hints: Hints) -> ClientRouting {
-        let (repeated, predicted) = (keys.steady + keys.moved, hints.score * hints.coverage)
+    private static func routing(_ keys: [RepeatedKeys.Slot], predicted: Double = 0) -> ClientRouting
+    {
         if predicted >= 0.95 { return .byKey }
+        let steady = keys.filter(\.isSteady)
         // A few keys may be read from every server, as WordPress reads its flush number.
-        guard keys.moved <= 3 + repeated / 20 else {
-            guard repeated >= leastKeys else { return .unknown }
-            let steadyShare = Double(keys.steady) / Double(repeated)
-            return steadyShare <= min(0.8, keys.chance + 0.15) ? .anyNode : .mixed
+        guard keys.count - steady.count <= 3 + keys.count / 20 else {
+            guard keys.count >= leastKeys else { return .unknown }
+            let isChance =
+                Double(steady.count) / Double(keys.count) <= min(0.8, keys.chance + 0.15)
+                && steady.count(where: \.isFirm) < max(leastKeys, keys.count / 50)
+            return isChance ? .anyNode : .mixed
         }
         if predicted >= FollowPolicy.leastScore { return .byKey }
-        guard keys.steady >= leastKeys, keys.elsewhere >= max(4, keys.steady / 20) else {
+        guard steady.count >= leastKeys, steady.elsewhere >= max(4, steady.count / 20) else {
             return .unknown
         }
-        guard keys.shared < 4 else { return .byKey }
-        // Behind a balancer, too, a key that only one connection asks for keeps to its node. But
-        // a lone client with a list has one connection for each node, and spreads similar keys.
-        let (members, connections) = keys.spread
-        return connections <= 2 * members && hints.alternations() >= 2 * connections
+        // Behind a balancer, too, a key that only one connection asks for keeps to its node.
+        return steady.filter(\.isShared).elsewhere >= 4 || steady.areSpreadByClients
             ? .byKey : .unknown
     }
 }

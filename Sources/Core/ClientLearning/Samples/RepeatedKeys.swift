@@ -5,52 +5,27 @@ internal import Primitives
 
 /// The nodes and connections at which a sample of the keys has arrived.
 struct RepeatedKeys: Sendable {
-    /// A count of the keys that have been sampled repeatedly.
-    struct Tally {
-        /// The keys that keep to each member.
-        fileprivate var steadyKeys: [NodeID: Int] = [:]
-        /// The keys that keep to one member although several connections ask for them.
-        private(set) var shared = 0
-        /// The keys that have arrived at different members.
-        private(set) var moved = 0
-        /// The connections of the steady keys, by their members and tags.
-        private var tags: Set<UInt64> = []
-
-        /// The keys that keep to one member.
-        var steady: Int { steadyKeys.values.reduce(0, +) }
-        /// The numbers of members and of connections at which the steady keys arrive.
-        var spread: (members: Int, connections: Int) { (steadyKeys.count, tags.count) }
-        /// The steady keys that are not at the member that has most of them.
-        var elsewhere: Int { steady - (steadyKeys.values.max() ?? 0) }
-
-        /// The share of the keys that would seem steady if a balancer chose among these members.
-        var chance: Double {
-            Double(steadyKeys.values.reduce(0) { $0 + $1 * $1 }) / Double(max(1, steady * steady))
-        }
-
-        fileprivate mutating func add(_ slot: Slot) {
-            guard slot.stays >= (slot.hasMoved ? RepeatedKeys.staysAfterMove : 1) else {
-                if slot.hasMoved { moved += 1 }
-                return
-            }
-            steadyKeys[slot.member, default: 0] += 1
-            tags.insert(slot.member.value << 8 | UInt64(slot.connection))
-            if slot.isShared { shared += 1 }
-        }
-    }
-
-    fileprivate struct Slot {
+    /// The arrivals of one key.
+    struct Slot {
+        var key: SampledKey
         var hash: UInt64
-        var member: NodeID
         /// The time of the last arrival that counted.
         var time: Instant
+        /// The connection of the first arrival at the key's present member.
         var connection: UInt8
-        /// The counted arrivals at `member` after the first.
+        /// The counted arrivals at that member after the first.
         var stays: UInt8 = 0
         var hasMoved = false
+        /// True if another connection has asked that member for the key, too.
         var isShared = false
         /// True if the table in use knows the key's home.
         var isFollowed: Bool
+
+        /// True if the key keeps to its member; it recovers from a failover or a change of the
+        /// list.
+        var isSteady: Bool { stays >= (hasMoved ? 3 : 1) }
+        /// True if the key has stayed so often that no balancer's chance explains it.
+        var isFirm: Bool { stays >= 8 && !hasMoved }
     }
 
     /// The number of keys tracked.
@@ -61,41 +36,67 @@ struct RepeatedKeys: Sendable {
     private static let pause: Duration = .seconds(2)
     /// The time for which a key keeps its slot, and counts, without arriving again.
     private static let memory: Duration = .seconds(90)
-    /// The arrivals that make a key steady again after a failover or a change of the list.
-    fileprivate static let staysAfterMove: UInt8 = 3
 
     private var slots: [Slot?] = []
 
     /// Records the arrival of a sampled request.
     mutating func add(_ request: ClientObserver.Request, isFollowed: Bool, at now: Instant) {
         if slots.isEmpty { slots = Array(repeating: nil, count: Self.limit) }
-        let (hash, member) = (request.hash.value, request.key.member)
-        let place = Int(hash % UInt64(Self.limit))
+        let place = Int(request.hash.value % UInt64(Self.limit))
         let first = Slot(
-            hash: hash, member: member, time: now, connection: request.connection,
+            key: request.key, hash: request.hash.value, time: now, connection: request.connection,
             isFollowed: isFollowed)
         guard var slot = slots[place], now < slot.time.advanced(by: Self.memory) else {
             return slots[place] = first
         }
-        guard slot.hash == hash else { return }
-        if slot.member != member {
+        guard slot.hash == first.hash else { return }
+        if slot.key.member != first.key.member {
             slot = first
             slot.hasMoved = true
         } else if now >= slot.time.advanced(by: Self.pause) {
-            (slot.time, slot.stays) = (now, min(slot.stays + 1, Self.staysAfterMove))
+            (slot.time, slot.stays) = (now, min(slot.stays, .max - 1) + 1)
         }
         if slot.connection != request.connection { slot.isShared = true }
         slot.isFollowed = isFollowed
         slots[place] = slot
     }
 
-    /// Counts all keys, and those whose home the table does not know.
-    func tallies(at now: Instant) -> (all: Tally, unfollowed: Tally) {
-        var (all, unfollowed) = (Tally(), Tally())
-        for case let slot? in slots where now < slot.time.advanced(by: Self.memory) {
-            all.add(slot)
-            if !slot.isFollowed { unfollowed.add(slot) }
+    /// Returns the keys that have lately stayed or moved.
+    func repeated(at now: Instant) -> [Slot] {
+        slots.compactMap(\.self).filter {
+            ($0.isSteady || $0.hasMoved) && now < $0.time.advanced(by: Self.memory)
         }
-        return (all, unfollowed)
+    }
+}
+
+extension [RepeatedKeys.Slot] {
+    /// The number of keys at each member, in ascending order.
+    private var counts: [Int] {
+        reduce(into: [NodeID: Int]()) { $0[$1.key.member, default: 0] += 1 }.values.sorted()
+    }
+
+    /// The number of keys that are not at the member that has most of them.
+    var elsewhere: Int { count - (counts.last ?? 0) }
+
+    /// The share of the keys that would seem steady if a balancer chose among their members.
+    var chance: Double {
+        Double(counts.reduce(0) { $0 + $1 * $1 }) / Double(Swift.max(1, count * count))
+    }
+
+    /// True if similar keys go to different members, but over the same connection to each.
+    ///
+    /// That is what one client with a list does with its own keys. Behind a balancer, a client's
+    /// keys all go to one member, or their names say nothing about the client.
+    var areSpreadByClients: Bool {
+        let sorted = prefix(1_024).sorted { $0.key.bytes.lexicographicallyPrecedes($1.key.bytes) }
+        var (last, tags) = ([NodeID: UInt8](), Set<UInt64>())
+        var otherConnections = 0
+        for slot in sorted {
+            tags.insert(slot.key.member.value << 8 | UInt64(slot.connection))
+            let before = last.updateValue(slot.connection, forKey: slot.key.member)
+            if before ?? slot.connection != slot.connection { otherConnections += 1 }
+        }
+        let otherMembers = zip(sorted, sorted.dropFirst()).count { $0.key.member != $1.key.member }
+        return otherMembers >= 2 * tags.count && otherConnections <= 2 * (tags.count - last.count)
     }
 }

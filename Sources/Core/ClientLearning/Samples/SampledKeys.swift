@@ -44,12 +44,6 @@ struct SampledKeys: Sendable {
     /// The keys that do not roam between members, newest first.
     var steady: [SampledKey] { log.reversed().compactMap { $0?.roams == false ? $0?.key : nil } }
 
-    /// The number of times that the member changes from one key to the next, in sorted order.
-    var alternations: Int {
-        let sorted = steady.prefix(1_024).sorted { $0.bytes.lexicographicallyPrecedes($1.bytes) }
-        return zip(sorted, sorted.dropFirst()).count { $0.member != $1.member }
-    }
-
     /// Records a key, and returns true if it is new or has moved.
     mutating func add(_ key: SampledKey, hash: UInt64, at now: Instant) -> Bool {
         var entry = Entry(key: key, hash: hash, time: now)

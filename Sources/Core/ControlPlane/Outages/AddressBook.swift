@@ -38,10 +38,15 @@ public struct AddressBook: Equatable, Sendable {
     /// An address that has had several names can have keys under each of them.
     func predecessors(of process: Member, in topology: Topology) -> [Member] {
         guard !topology.lists(process.id, bootID: process.bootID) else { return [] }
-        let known = entries.filter { $0.isServed(by: process) && $0.precedes(process) }.map(
-            \.member)
-        guard !entries.contains(where: { $0.member.id == process.id }) else { return known }
-        return known + topology.members.filter { $0.id == process.id && $0.bootID < process.bootID }
+        let known = entries.filter { $0.isServed(by: process) && $0.precedes(process) }
+        // A crashed member stays in the table for a few seconds, in which its successor can start.
+        let listed = topology.members.filter { member in
+            !entries.contains { $0.member.id == member.id }
+                && (member.id == process.id
+                    ? member.bootID < process.bootID
+                    : member.client == process.client && !member.isNear)
+        }
+        return known.map(\.member) + listed
     }
 
     /// Updates the book for a command that has changed the table `before`.

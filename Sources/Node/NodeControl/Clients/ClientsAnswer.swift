@@ -28,13 +28,17 @@ struct ClientsAnswer {
         }
     }
 
-    /// Returns true if this node now forwards clearly more than the report, a few seconds old,
-    /// says.
+    /// Returns true if clearly more requests are forwarded than the report expects.
+    ///
+    /// This node's own rates show that first, because the report is a few seconds old.
     private static func isOutdated(_ report: ClientReport, _ control: ControlThread) -> Bool {
+        func isBelow(_ ratio: Double?, _ expected: Double?) -> Bool {
+            ratio ?? 1 < (expected ?? 0) - 0.15
+        }
         let (keys, forwarded) = control.cluster.samples.rates
         let own = report.traffic.filter { $0.member == control.instance.id }
-        guard keys >= 50, let reported = oneHopRatio(own) else { return false }
-        return 1 - Double(forwarded) / Double(keys) < reported - 0.15
+        return isBelow(oneHopRatio(report.traffic), report.expectedPerMille.map(ratio))
+            || keys >= 50 && isBelow(1 - Double(forwarded) / Double(keys), oneHopRatio(own))
     }
 
     /// The answer to `kiln clients`.
@@ -55,6 +59,7 @@ struct ClientsAnswer {
         let protection = OutageProtection(topology, control)
         json.add("routing", Self.word(protection.routing))
         json.add("warnings", protection.warning.map { [$0] } ?? [])
+        json.add("note", optional: protection.note)
         json.add("members", topology.members.filter { !$0.isNear }.map(line(of:)))
         return json
     }
@@ -128,7 +133,7 @@ struct ClientsAnswer {
         case .confirming: "\(gain); keys start to move in \(wait) if that holds"
         case .adopting: "\(gain); keys start to move now"
         case .crossing: "keys are moving; `kiln rebalance` shows the progress"
-        case .changing: "clients have begun to ask other nodes, and the cluster is learning why"
+        case .changing: "the latest requests have arrived at other nodes than their keys' owners"
         case .following: "keys are where the clients ask for them"
         }
     }

@@ -3,51 +3,64 @@
 internal import ClientLearning
 internal import ControlPlane
 internal import Placement
+internal import Routing
 
 /// The protection of clients that drop their writes while an address is down.
-struct OutageProtection: Equatable {
+struct OutageProtection {
     /// The warning for clients with a server list in a cluster that keeps all items.
     static let keepWarning =
         "clients with a server list may read stale values after an outage: see `kiln after-outage`"
+    /// The number of different keys that health checks may ask for.
+    private static let probedKeys = 3
 
     /// The cluster's verdict on how its clients connect.
     let routing: ClientRouting
-    /// The reason why keys may be unprotected, with the setting to choose; nil if none is.
-    let warning: String?
-
-    init(_ report: ClientReport, _ topology: Topology, routing: ClientRouting) {
-        self.routing = routing
-        let hasRule = !report.function.rules.isEmpty || !topology.function.rules.isEmpty
-        warning =
-            switch topology.ring.afterOutage {
-            case .forget: nil
-            case .keep: hasRule || routing == .byKey ? Self.keepWarning : nil
-            case .auto:
-                Self.doubt(report, topology, routing).map {
-                    "\($0); if clients have a server list, run `kiln after-outage forget`, or they"
-                        + " may read stale values after an outage; if none has, run"
-                        + " `kiln after-outage keep`"
-                }
-            }
-    }
+    private let report: ClientReport
+    private let topology: Topology
+    private let control: ControlThread
 
     init(_ topology: Topology, _ control: ControlThread) {
-        self.init(
-            control.following.report, topology, routing: control.instance.state.addresses.routing)
+        (routing, report) = (control.instance.state.addresses.routing, control.following.report)
+        (self.topology, self.control) = (topology, control)
     }
 
-    /// Returns the reason why `auto` cannot tell which keys to protect, if it cannot.
-    private static func doubt(
-        _ report: ClientReport, _ topology: Topology, _ routing: ClientRouting
-    ) -> String? {
+    /// The reason why keys may be unprotected, with the setting to choose; nil if none is.
+    var warning: String? {
+        let hasRule = !report.function.rules.isEmpty || !topology.function.rules.isEmpty
+        return switch topology.ring.afterOutage {
+        case .forget: nil
+        case .keep: hasRule || routing == .byKey ? Self.keepWarning : nil
+        case .auto:
+            doubt.map {
+                "Kiln cannot tell how clients connect\($0); if they have a server list, run"
+                    + " `kiln after-outage forget`, or they may read stale values after an outage;"
+                    + " if none has, run `kiln after-outage keep`"
+            }
+        }
+    }
+
+    /// Advice for clients that fail over, if only their own address protects them.
+    var note: String? {
+        guard topology.ring.afterOutage == .auto, routing == .byKey, topology.homes == .none else {
+            return nil
+        }
+        return "clients that fail over can read old values while their address is down, because"
+            + " their hash is not followed; `kiln after-outage forget` prevents that"
+    }
+
+    /// The reason why `auto` does not know which keys to protect, as the end of a sentence.
+    private var doubt: String? {
         guard routing != .byKey, !topology.placement.clientsComputeOwners,
             topology.members.count(where: { !$0.isNear }) > 1
         else { return nil }
-        let cannotTell = "Kiln cannot tell how clients connect"
-        if topology.followMode == .off { return "\(cannotTell), because it samples no keys" }
-        if report.state == .oneNode { return "\(cannotTell), because they ask one node only" }
-        if routing == .mixed { return "\(cannotTell): only some keys keep to one address" }
-        let hasClients = report.sampledKeys > 0 || !report.traffic.isEmpty
-        return routing == .unknown && hasClients ? "\(cannotTell) yet" : nil
+        if topology.followMode == .off { return ", because it samples no keys" }
+        if report.state == .oneNode { return ", because they ask one node only" }
+        if routing == .mixed { return ", because only some keys keep to one address" }
+        // No keys are kept during an outage.
+        let hasClients =
+            report.state == .outage ? !report.traffic.isEmpty : report.sampledKeys > Self.probedKeys
+        guard routing == .unknown, hasClients else { return nil }
+        return control.instance.supports(PeerVersions.addressBounds)
+            ? " from the keys so far" : " until all nodes are upgraded"
     }
 }

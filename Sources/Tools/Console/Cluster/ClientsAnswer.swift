@@ -25,6 +25,7 @@ struct ClientsAnswer: ClusterAnswer {
     /// The way in which clients connect; nil from an older release.
     let routing: String?
     let warnings: [String]
+    let note: String?
     let members: [Member]
 
     var heading: [(name: String, value: String)] {
@@ -42,6 +43,7 @@ struct ClientsAnswer: ClusterAnswer {
             ("sampled", "\(sampledKeys) keys\(predicted)"), ("one hop", percentage(oneHopRatio)),
             ("state", reason),
         ]
+        if let note { lines.append(("note", note)) }
         return (lines + warnings.map { ("warning", $0) }).map { ($0, printable($1)) }
     }
 
