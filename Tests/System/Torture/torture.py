@@ -37,7 +37,9 @@ class Torture(Driver):
         options = self.options
         self.say(f"seed {options.seed}, {options.nodes} nodes, {options.near} near nodes")
         count = options.nodes + options.near
-        with World(count, near=options.near, has_memory_files=options.memory_file, saves=options.save_to) as world:
+        with World(
+            count, near=options.near, threads=options.threads, has_memory_files=options.memory_file, saves=options.save_to
+        ) as world:
             witnesses = Witnesses(world)
             if not world.is_apart:
                 self.say("no rights for namespaces: nodes on loopback, without faults of network, disk and clocks")
@@ -141,6 +143,7 @@ def main(arguments: list[str]) -> int:
     words = parser(__doc__, FAULTS | MEMORY_FILE_FAULTS | SAVE_TO_FAULTS)
     words.add_argument("--nodes", type=int, default=5)
     words.add_argument("--near", type=int, default=0, help="near nodes in addition, which clients ask like any node")
+    words.add_argument("-t", "--threads", type=int, default=2, help="event loops of each node")
     words.add_argument("--clients", type=int, default=16)
     words.add_argument("--pause", type=float, default=0.004, help="a client's mean pause between requests, in seconds")
     words.add_argument("--memory-file", action="store_true", help="nodes keep their items in a memory file")
