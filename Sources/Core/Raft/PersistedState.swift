@@ -51,6 +51,8 @@ extension RaftInstance {
         public var snapshot: Snapshot
         /// The consecutive log entries, which may include some that ``snapshot`` already covers.
         public var entries: [Entry]
+        /// True if the log on disk has no entries and ends before the snapshot's index.
+        private var isEmptyLogBehind = false
 
         /// Creates a persisted state.
         ///
@@ -76,6 +78,12 @@ extension RaftInstance {
                 hardState: HardState(term: 1),
                 snapshot: Snapshot(
                     index: 1, term: 1, configuration: Configuration(voters: voters), data: data))
+        }
+
+        /// Takes the log that was read from disk; ``snapshot`` must be set first.
+        public mutating func take(_ log: LogReplay) {
+            entries = log.entries
+            isEmptyLogBehind = entries.isEmpty && log.lastIndex ?? .max < snapshot.index
         }
 
         /// Returns the log entries that follow ``snapshot``.
@@ -107,7 +115,7 @@ extension RaftInstance {
         ///
         /// The log on disk must then be reset before anything is appended.
         var logMissesItsSnapshot: Bool {
-            guard let last = entries.last else { return false }
+            guard let last = entries.last else { return isEmptyLogBehind }
             guard last.index >= snapshot.index else { return true }
             return entries.contains { $0.index == snapshot.index && $0.term != snapshot.term }
         }
@@ -172,7 +180,7 @@ extension RaftInstance.PersistedState {
         if let hardState = persistence.hardState { self.hardState = hardState }
         if let snapshot = persistence.snapshot {
             self.snapshot = snapshot
-            if persistence.resetsLog { entries = [] }
+            if persistence.resetsLog { (entries, isEmptyLogBehind) = ([], false) }
             entries.removeAll { $0.index <= snapshot.index }
         }
         if let first = persistence.entries.first {

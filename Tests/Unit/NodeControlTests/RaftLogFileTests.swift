@@ -273,6 +273,27 @@ import Testing
         #expect(try Self.view(state).entries == Self.entries(41...50, term: 3).map { $0 })
     }
 
+    /// The server dies between a leader's snapshot and the reset of a log that has no entries.
+    @Test func anEmptyLogBehindItsSnapshotIsReset() throws {
+        let folder = LogFolder()
+        let members = RaftInstance.Configuration(voters: Self.voters)
+        var log = try RaftLogFile(path: folder.path)
+        var snapshot = RaftInstance.Snapshot(index: 10, term: 3, configuration: members)
+        try log.write(Persistence(hardState: .init(term: 3), snapshot: snapshot, resetsLog: true))
+        snapshot.index = 20
+        try log.write(Persistence(snapshot: snapshot))
+
+        var reopened = try RaftLogFile(path: folder.path)
+        let now = Instant(nanoseconds: 0)
+        var server = try RaftInstance(
+            id: Self.voters[0], state: reopened.state, settings: .init(), seed: 1, at: now)
+        var effects: [RaftInstance.Effect] = []
+        server.step(.tick, at: now, effects: &effects)
+        for case .persist(let persistence) in effects { try reopened.write(persistence) }
+        try reopened.write(Persistence(entries: Self.entries(21...22, term: 3)))
+        #expect(try RaftLogFile(path: folder.path).state.entries.map(\.index) == [21, 22])
+    }
+
     /// A failed sync is final, because the kernel may drop the unwritten data and then report
     /// success.
     @Test func afterAFailedSyncNothingIsWritten() throws {

@@ -231,7 +231,7 @@ extension RaftLogFile {
             opened.segments.append(
                 Segment(number: number, highestIndex: replay.highestIndexOfSegment))
         }
-        opened.state.entries = replay.entries
+        opened.state.take(replay)
         opened.lastIndex = replay.lastIndex
     }
 }

@@ -125,13 +125,13 @@ extension RaftFiles {
         }
         var files = RaftFiles(segmentLimit: segmentLimit)
         files.lastIndex = state.snapshot.index
-        state.entries = try files.replay(&disk, care)
+        state.take(try files.replay(&disk, care))
         return (files, state)
     }
 
     private mutating func replay(
         _ disk: inout VirtualDisk, _ care: Care
-    ) throws(Corruption) -> [RaftInstance.Entry] {
+    ) throws(Corruption) -> RaftInstance.LogReplay {
         var replay = RaftInstance.LogReplay()
         let names = Self.segmentNames(disk)
         for (position, name) in names.enumerated() {
@@ -156,6 +156,6 @@ extension RaftFiles {
                 Segment(number: number, highestIndex: replay.entries.last?.index ?? 0))
         }
         lastIndex = replay.lastIndex ?? lastIndex
-        return replay.entries
+        return replay
     }
 }
