@@ -59,7 +59,7 @@ struct RoutingPolicy: Sendable {
             return .unknown
         }
         // Behind a balancer, too, a key that only one connection asks for keeps to its node.
-        return steady.filter(\.isShared).elsewhere >= 4 || steady.areSpreadByClients
-            ? .byKey : .unknown
+        let (shared, own) = (steady.filter(\.isShared), steady.filter { !$0.isShared })
+        return shared.elsewhere >= 4 || own.areSpreadByClients ? .byKey : .unknown
     }
 }

@@ -11,7 +11,8 @@ extension DataLoop {
             let entry = batch.entries + position
             let connection = windows[Int(entry.pointee.window)].connection
             oneHop.sampler.record(
-                entry.pointee.key, connection: UInt64(UInt(bitPattern: connection)),
+                entry.pointee.key,
+                connection: UInt64(truncatingIfNeeded: connection.pointee.number),
                 isFromPeer: connection.pointee.isPeer)
         }
     }
