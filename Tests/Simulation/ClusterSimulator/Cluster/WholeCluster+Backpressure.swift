@@ -18,6 +18,7 @@ extension WholeCluster {
         let isForArcs = loop.router.isPaused(connection.number, for: .arcs)
         world.coverage.add(
             isForArcs ? .returnsAwaited : isForLink ? .linksAwaited : .readWindowsAwaited)
+        if isForArcs { returnAwaitedUntil = world.now + Self.returnPatience }
         world.note("\(operation.brief) is not admitted at m\(loop.address.machine)")
         // The earlier keys of its line are answered meanwhile.
         if loop.router.isGathering { loop.router.sendGathered(behind: &loop.reply) }

@@ -8,11 +8,14 @@ extension WholeCluster {
     private static let drillPatience: Int64 = 1_000_000_000
     /// The 5 s for which a write may wait for its key's next owner, plus clock drift and delays.
     static let outagePatience: Int64 = 5_300_000_000
+    /// The 3 s for which a command may wait for a returning member's arcs, plus clock drift.
+    static let returnPatience: Int64 = 3_100_000_000
 
     mutating func drill() throws(Finding) {
         isStopped = true
         // Let the operations in flight finish.
         try run(until: world.now + 100_000_000)
+        try run(until: max(world.now, returnAwaitedUntil + 100_000_000))
         for number in clients.indices {
             clients[number].open.removeAll()
             clients[number].connection = nil
@@ -70,6 +73,8 @@ extension WholeCluster {
             if !operation.isPlainRead, owed?.contains(hashes[key]) == true {
                 end = operation.began + Self.outagePatience
             }
+            let longest = operation.began + Self.returnPatience + Self.drillPatience
+            end = max(end, min(returnAwaitedUntil + Self.drillPatience, longest))
         }
         guard let reply = clients[driller].lastReply else {
             throw Finding(

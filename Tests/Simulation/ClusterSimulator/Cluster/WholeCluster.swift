@@ -49,6 +49,8 @@ struct WholeCluster {
     var ledgerOfLocks = LockLedger()
     var fences: FenceLedger
     var isStopped = false
+    /// The time until which a command may wait for a returning member's arcs.
+    var returnAwaitedUntil: Int64 = 0
     /// True while a drill has paused the clients.
     var areClientsHeld = false
     /// The arrival time of the last stream message for each pair of machines.

@@ -84,7 +84,9 @@ extension WholeCluster {
     /// Returns the values under a key, or nil if the loop may not serve the key.
     private func snapshot(_ key: Int, _ loop: ClusterLoop) -> ClusterExecution.Snapshot? {
         guard case .serve(let notBefore)? = verdict(loop, key) else { return nil }
-        let moment = Moment(loop.clocks, notBefore: loop.host.memory.bound(notBefore))
+        let moment = Moment(
+            loop.clocks, notBefore: loop.host.memory.bound(notBefore),
+            writtenSince: loop.gate?.table.addressBound ?? 0)
         return ClusterExecution.Snapshot(
             keys[key], in: &loop.shard(of: hashes[key]).shard, at: moment)
     }
