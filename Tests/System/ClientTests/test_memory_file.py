@@ -251,7 +251,8 @@ def test_nothing_old_comes_back_over_many_kills(keeper: FileKeeper) -> None:
          "--time", str(KILLS + 4), "--clients", "8"],
         stdout=subprocess.PIPE, text=True,
     )  # fmt: skip
-    time.sleep(1)
+    # The check tolerates lost connections only once it has begun.
+    wait_until(lambda: int(keeper.server.statistics()["cmd_get"]) > 200, "the check has begun")
     for _ in range(KILLS):
         keeper.end()
         keeper.restart()

@@ -87,14 +87,17 @@ def test_near_nodes_are_linked_only_while_they_ask_each_other(tmp_path: Path) ->
         wait_until(lambda: "serving on" in node.log(), node.log, 60)
         return node
 
-    def links_to(node: Node) -> int:
+    def links_to(node: Node) -> set[str]:
         rows = [line.split() for line in Path("/proc/net/tcp").read_text().splitlines()[1:]]
-        return sum(row[2].endswith(f":{node.peer_port:04X}") and row[3] == "01" for row in rows)
+        return {row[1] for row in rows if row[2].endswith(f":{node.peer_port:04X}") and row[3] == "01"}
 
     with Cluster([1]) as cluster, ExitStack() as stack:
         first, *others = [start(f"near{number}") for number in range(4)]
-        # One link comes from the owner's loop, and one from its control thread.
-        wait_until(lambda: links_to(first) == 2, "only the owner links to a near node")
+        # One link comes from the owner's loop, and one from its control thread. Gossip may add one
+        # from each other near node; their loops would add two each.
+        wait_until(lambda: len(links_to(first)) >= 2, "the owner links to a near node")
+        before = links_to(first)
         wait_until(lambda: others[0].verb("hotkeys")["silent"] == [], "all nodes answer")
-        assert links_to(first) == 3
-        wait_until(lambda: links_to(first) == 2, "the link of the query closes")
+        opened = links_to(first) - before
+        wait_until(lambda: opened - links_to(first), "the link of the query closes")
+        wait_until(lambda: len(links_to(first)) <= 2 + len(others), "no near node's loop links to another")
