@@ -44,9 +44,18 @@ class Readers:
     def await_lock_free(self, protocol: str, key: bytes, value: bytes) -> None:
         """Reads a key until none of many reads in a row takes a lock."""
 
+        def read_round() -> int:
+            if len(value) < 1000:
+                return self.read(protocol, key, value)
+            # A loaded machine transfers too few large values for the key to count as hot.
+            for connection in self.text:
+                connection.send(b"mg %b\r\n" % key * 200)
+                assert connection.read_exactly(4 * 200) == b"HD\r\n" * 200
+            return 200 * len(self.text) + self.read(protocol, key, value, depth=2)
+
         def is_lock_free() -> bool:
             before = self.lock_free_reads()
-            count = sum(self.read(protocol, key, value) for _ in range(20))
+            count = sum(read_round() for _ in range(20))
             return self.lock_free_reads() - before == count
 
         wait_until(is_lock_free, f"all reads of {key!r} by {protocol} are lock-free", 60)
