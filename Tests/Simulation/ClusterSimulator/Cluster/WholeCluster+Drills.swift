@@ -15,7 +15,8 @@ extension WholeCluster {
         isStopped = true
         // Let the operations in flight finish.
         try run(until: world.now + 100_000_000)
-        try run(until: max(world.now, returnAwaitedUntil + 100_000_000))
+        let end = world.now + Self.returnPatience
+        while hasPausedCommands, world.now < end { try run(until: world.now + 100_000_000) }
         for number in clients.indices {
             clients[number].open.removeAll()
             clients[number].connection = nil
@@ -40,6 +41,12 @@ extension WholeCluster {
             }
         }
         try drillOversize()
+    }
+
+    /// True if a node holds back a command that it may still execute.
+    private var hasPausedCommands: Bool {
+        let loops = nodes.flatMap { $0.process?.loops ?? [] }
+        return loops.contains { $0.connections.contains(where: \.isPaused) }
     }
 
     /// Sends an oversize value through each node; no node may then return the old value.
