@@ -161,8 +161,8 @@ let package = Package(
         module(
             "Tools/Console",
             [
-                "ToolClient", "LoadGenerator", "Primitives", "TLS", "TextFiles", "CLinux",
-                algorithms,
+                "ToolClient", "LoadGenerator", "Primitives", "HotKeys", "TLS", "TextFiles",
+                "CLinux", algorithms,
             ]),
         module(
             "Node/CacheNode",

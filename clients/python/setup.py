@@ -7,7 +7,7 @@ from setuptools import Extension, setup
 
 SOURCES = Path(__file__).resolve().parents[2] / "Sources"
 
-version = re.search(r'current = "(.*)"', (SOURCES / "Node/CacheNode/KilnVersion.swift").read_text())
+version = re.search(r'current = "(.*)"', (SOURCES / "Node/NodeTransport/KilnVersion.swift").read_text())
 assert version, "KilnVersion.swift has no version"
 setup(
     version=version[1],

@@ -76,6 +76,8 @@ extension CoherenceMessage {
         public var near: NearLoad?
         /// The waits of this node's writes, by holder.
         public var writeWaits: [WriteWaits] = []
+        /// The node's own problems, one bit each.
+        public var concerns: UInt64 = 0
 
         /// Creates a load report with no traffic.
         public init() {}

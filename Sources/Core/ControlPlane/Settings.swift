@@ -75,8 +75,8 @@ public struct ControlPlaneSettings: Equatable, Sendable {
     public var flushMemoryMilliseconds = 10_000
     /// The newest peer protocol version that this node supports.
     public var protocolVersion: UInt16 = 1
-    /// The oldest version that a node must support to be admitted.
-    public var oldestVersion: UInt16 = 1
+    /// This node's release.
+    public var release = Release()
     /// The timeout of a client's or operator's request, in milliseconds.
     public var requestMilliseconds = 5_000
     /// Milliseconds that a leaving node gets to hand off its items; 0 leaves without hand-offs.
@@ -110,4 +110,12 @@ public struct ControlPlaneSettings: Equatable, Sendable {
         if voters > 0 { return min(voters, size) }
         return size < 3 ? 1 : size < 7 ? 3 : 5
     }
+}
+
+/// The release that a node runs.
+public struct Release: Equatable, Sendable {
+    /// The release's number, as gossip carries it.
+    public var number: UInt32 = 0
+    /// The oldest protocol version that a node must support to be admitted.
+    public var oldestVersion: UInt16 = 1
 }

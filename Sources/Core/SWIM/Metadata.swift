@@ -54,6 +54,11 @@ extension SWIMInstance {
         /// Older releases neither send nor forward this field.
         public var restrictions: Restrictions = []
 
+        /// The member's release, as major * 1,000,000 + minor * 1,000 + patch.
+        ///
+        /// Kiln 0.2.0 neither sends nor forwards this field.
+        public var release: UInt32 = 0
+
         /// Creates a member's metadata.
         public init(
             name: String, peer: Address, client: Address = "", http: Address = "",

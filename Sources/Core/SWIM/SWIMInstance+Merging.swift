@@ -59,6 +59,7 @@ extension SWIMInstance {
             facts.isNear = known.isNear || metadata.isNear
             facts.onlyJoins = known.onlyJoins || metadata.onlyJoins
             facts.restrictions.formUnion(metadata.restrictions)
+            facts.release = max(known.release, metadata.release)
             facts.heirOf = max(known.heirOf, metadata.heirOf)
         }
         members[index].metadataClaim = claim

@@ -53,6 +53,7 @@ extension SWIMInstance.Metadata: ProtobufMessage {
         try fields.varint(10, &heirOf)
         try fields.bool(11, &onlyJoins)
         try fields.int(12, &restrictions.rawValue, limit: 127)
+        try fields.int(13, &release, limit: 99_999_999)
         guard fields.isComplete, textBytes > Self.limitBytes else { return }
         throw .beyondLimit(
             field: 1, count: UInt64(textBytes), limit: Self.limitBytes, offset: fields.offset)

@@ -37,7 +37,7 @@ struct Routes: Sendable {
         case "/readyz": return readiness(for: request)
         case "/api/v1/cluster": return await answer(["overview"])
         case "/api/v1/members", "/api/v1/ring", "/api/v1/events", "/api/v1/locks",
-            "/api/v1/rebalance":
+            "/api/v1/rebalance", "/api/v1/status":
             return await answer([String(request.path.dropFirst("/api/v1/".count))])
         case "/api/v1/hotkeys": return await answer(["hotkeys"] + request.parameterWords)
         case "/api/v1/history":
@@ -57,8 +57,8 @@ struct Routes: Sendable {
             return .problem(
                 .notFound,
                 "no such page; try /, /metrics, /healthz, /readyz, or /api/v1/ followed by"
-                    + " cluster, members, ring, rebalance, hotkeys, why, usage, events, locks"
-                    + " or history")
+                    + " status, cluster, members, ring, rebalance, hotkeys, why, usage, events,"
+                    + " locks or history")
         }
     }
 

@@ -105,7 +105,8 @@ package final class ClusterStart {
         settings.movesItems = true
         settings.voters = told.voters
         settings.protocolVersion = PeerVersions.newest
-        settings.oldestVersion = PeerVersions.oldest
+        settings.release.number = ReleaseText.number(of: KilnVersion.current)
+        settings.release.oldestVersion = PeerVersions.oldest
         settings.drainMilliseconds = told.drainSeconds * 1_000
         var effects: [ControlPlaneInstance.Effect] = []
         do throws(ControlPlaneError) {

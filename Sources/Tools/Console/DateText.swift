@@ -10,6 +10,15 @@ public enum DateText {
         Date(timeIntervalSince1970: Double(unixSeconds)).formatted(style)
     }
 
+    /// Parses a duration such as `90s`, `30m`, `2h` or `7d`; nil for any other text.
+    public static func seconds(in text: String) -> Int64? {
+        let units: [Character: Int64] = ["s": 1, "m": 60, "h": 3_600, "d": 86_400]
+        guard let unit = text.last.flatMap({ units[$0] }), let count = Int64(text.dropLast()),
+            (0...1_000_000).contains(count)
+        else { return nil }
+        return count * unit
+    }
+
     /// Parses a time in the past.
     ///
     /// - Parameters:
@@ -19,13 +28,7 @@ public enum DateText {
     ///   - now: Seconds since 1970.
     /// - Returns: Seconds since 1970; nil for any other text.
     public static func read(_ text: String, now: Int64) -> Int64? {
-        let units: [Character: Int64] = ["s": 1, "m": 60, "h": 3_600, "d": 86_400]
-        if let unit = text.last.flatMap({ units[$0] }) {
-            guard let count = Int64(text.dropLast()), (0...1_000_000).contains(count) else {
-                return nil
-            }
-            return now - count * unit
-        }
+        if let seconds = seconds(in: text) { return now - seconds }
         let isTime = text.contains(":") && !text.contains("-")
         var whole = (isTime ? Self.text(now).prefix(11) : "") + text.replacing("T", with: " ")
         if whole.last == "Z" { whole.removeLast() }

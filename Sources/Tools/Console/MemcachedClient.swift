@@ -109,6 +109,41 @@ public struct MemcachedClient: ~Copyable {
         }
     }
 
+    /// Returns the seconds until an item expires; nil if it never does, or the server cannot say.
+    public mutating func secondsLeft(of key: String) throws(ConsoleError) -> Int? {
+        try Self.check(key)
+        try send(line: "mg \(key) t u")
+        let flag = try connection.readLine().split(separator: " ").dropFirst().first {
+            $0.first == "t"
+        }
+        return flag.flatMap { Int($0.dropFirst()) }.flatMap { $0 < 0 ? nil : $0 }
+    }
+
+    /// Deletes all items.
+    public mutating func flushAll() throws(ConsoleError) {
+        try send(line: "flush_all")
+        let line = try replyLine()
+        guard line == "OK" else { throw unexpected(line) }
+    }
+
+    /// Sends commands of the text protocol, and passes their replies to `show` as they arrive.
+    public mutating func exchange(
+        _ commands: [UInt8], show: ([UInt8]) throws(ConsoleError) -> Void
+    ) throws(ConsoleError) {
+        // The server closes the connection behind the last reply, which needs no parser then.
+        try connection.send(commands + Array("quit\r\n".utf8))
+        let room = UnsafeMutableRawBufferPointer.allocate(byteCount: 1 << 16, alignment: 1)
+        defer { room.deallocate() }
+        while true {
+            let count: Int
+            do { count = try connection.receive(into: room) } catch {
+                guard case .connectionLost(_, "closed by the server") = error else { throw error }
+                return
+            }
+            try show(Array(room[..<count]))
+        }
+    }
+
     /// Validates a key; spaces or control characters in it could inject a second request.
     public static func check(_ key: String) throws(ConsoleError) {
         let isClean = key.utf8.allSatisfy { $0 > 0x20 && $0 != 0x7F }

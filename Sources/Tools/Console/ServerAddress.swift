@@ -23,7 +23,7 @@ public enum ServerAddress: Equatable, Sendable {
                 throw .malformedServer(text)
             }
             self = .unix(path: path)
-        } else if let (host, port) = Self.split(text), !host.isEmpty {
+        } else if let (host, port) = Self.split(text), !host.isEmpty, !text.contains(",") {
             self = .network(host: host, port: port)
         } else {
             throw .malformedServer(text)

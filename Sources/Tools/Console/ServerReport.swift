@@ -63,20 +63,30 @@ extension ServerReport {
     ///
     /// In JSON, `encoding` is `utf8`, or `base64` if the value is not valid UTF-8. For a miss, all
     /// members except `key` and `found` are null.
-    public init(found: [(key: String, item: FetchedItem?)], on server: ServerAddress) {
-        var rows = Table(["KEY", "FOUND", ">FLAGS", ">BYTES", "VALUE"])
+    public init(
+        found: [(key: String, item: FetchedItem?)], secondsLeft: [String: Int] = [:],
+        on server: ServerAddress
+    ) {
+        var rows = Table(["KEY", "FOUND", ">FLAGS", ">BYTES", ">TTL S", "VALUE"])
         for (key, item) in found {
             let facts = item.map {
-                ["yes", "\($0.flags)", "\($0.value.count)", printable($0.value)]
+                [
+                    "yes", "\($0.flags)", "\($0.value.count)",
+                    secondsLeft[key].map(String.init) ?? "-", printable($0.value),
+                ]
             }
-            rows.append(printable: [printable(key)] + (facts ?? ["no", "-", "-", "-"]))
+            rows.append(printable: [printable(key)] + (facts ?? ["no", "-", "-", "-", "-"]))
         }
         self.init(
             server: server, rows: rows,
-            members: [("items", .array(found.map { Self.element($0.key, $0.item) }))])
+            members: [
+                ("items", .array(found.map { Self.element($0.key, $0.item, secondsLeft[$0.key]) }))
+            ])
     }
 
-    private static func element(_ key: String, _ item: FetchedItem?) -> JSONText {
+    private static func element(_ key: String, _ item: FetchedItem?, _ secondsLeft: Int?)
+        -> JSONText
+    {
         let text = item.flatMap { String(validating: $0.value, as: UTF8.self) }
         let encoded = item.map { JSONText.string(text ?? Data($0.value).base64EncodedString()) }
         return .object([
@@ -87,6 +97,7 @@ extension ServerReport {
             ("cas", item.map { .integer($0.cas) } ?? .null),
             ("encoding", item == nil ? .null : .string(text == nil ? "base64" : "utf8")),
             ("value", encoded ?? .null),
+            ("ttl_s", secondsLeft.map { .integer($0) } ?? .null),
         ])
     }
 }

@@ -54,12 +54,14 @@ struct GetCommand: ParsableCommand {
         var isComplete = true
         try options.show { (client, server) throws(ConsoleError) in
             var found: [(key: String, item: FetchedItem?)] = []
+            var secondsLeft: [String: Int] = [:]
             for key in keys {
                 let item = try client.fetch(key)
+                if item != nil, !raw { secondsLeft[key] = try client.secondsLeft(of: key) }
                 if item == nil { isComplete = false }
                 if raw { try Terminal.write(item?.value ?? []) } else { found.append((key, item)) }
             }
-            return raw ? nil : ServerReport(found: found, on: server)
+            return raw ? nil : ServerReport(found: found, secondsLeft: secondsLeft, on: server)
         }
         if !isComplete { throw ExitCode(1) }
     }
@@ -79,8 +81,10 @@ struct SetCommand: ParsableCommand {
 
     @Option(
         help: ArgumentHelp(
-            "Seconds until the value expires, or a Unix time in the future; 0 means never.",
-            valueName: "seconds"))
+            "Seconds until the value expires, a time such as 90m or 1h, or a Unix time in the"
+                + " future; 0 means never.",
+            valueName: "seconds"),
+        transform: seconds(in:))
     var ttl = 0
 
     @Option(help: "The client flags to store, 0 through 4294967295.")
@@ -100,6 +104,13 @@ struct SetCommand: ParsableCommand {
             try client.store(key, value: bytes, flags: flags, ttlSeconds: end)
             try options.output.show(ServerReport(changes: [(key, "stored")], on: address))
         }
+    }
+
+    private static func seconds(in text: String) throws -> Int {
+        guard let seconds = Int(text) ?? DateText.seconds(in: text).map(Int.init) else {
+            throw ValidationError("give a number of seconds, or one that ends in s, m, h or d")
+        }
+        return seconds
     }
 
     /// Returns the `exptime` to send for a time to live.

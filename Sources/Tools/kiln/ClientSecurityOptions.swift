@@ -40,6 +40,14 @@ struct ClientSecurityOptions: ParsableArguments {
     @Option(help: ArgumentHelp("File whose first line is the password.", valueName: "path"))
     var passwordFile: String?
 
+    /// These options, with the environment's values for those that were not given.
+    var withVariables: Self {
+        var options = self
+        options.authorities = authorities ?? ClientVariable.authorities.value
+        options.user = user ?? ClientVariable.user.value
+        return options
+    }
+
     /// The credentials, loaded from the files that the options name.
     var security: ClientSecurity {
         get throws(ConsoleError) {

@@ -2,6 +2,7 @@ import ArgumentParser
 import CacheNode
 import Console
 import Glibc
+import NodeTransport
 
 /// The `kiln` executable, which parses the command line and calls the other modules.
 @main
@@ -26,12 +27,13 @@ struct Kiln: ParsableCommand {
                 name: "Key",
                 subcommands: [
                     GetCommand.self, SetCommand.self, DeleteCommand.self, FlushCommand.self,
-                    UsageCommand.self, LockCommand.self, LocksCommand.self,
+                    KeysCommand.self, UsageCommand.self, LockCommand.self, LocksCommand.self,
                 ]),
             CommandGroup(
                 name: "Monitoring",
                 subcommands: [
-                    StatsCommand.self, TopCommand.self, HotKeysCommand.self, WhyCommand.self,
+                    StatusCommand.self, StatsCommand.self, TopCommand.self, HotKeysCommand.self,
+                    WhyCommand.self,
                     EventsCommand.self, ClientsCommand.self,
                 ]),
             CommandGroup(
@@ -44,7 +46,10 @@ struct Kiln: ParsableCommand {
                 ]),
             CommandGroup(
                 name: "Other",
-                subcommands: [MigrateCommand.self, BenchCommand.self, CompletionsCommand.self]),
+                subcommands: [
+                    MigrateCommand.self, BenchCommand.self, SendCommand.self,
+                    CompletionsCommand.self, VersionCommand.self,
+                ]),
         ]
     )
 
@@ -70,6 +75,10 @@ struct Kiln: ParsableCommand {
                 printError("kiln: \(stranger)")
                 exit(withError: ExitCode.validationFailure)
             }
+            if isUsage, arguments.contains("--json"), message(for: error).contains("'--json'") {
+                printError("kiln: there is no option --json; did you mean -o json?")
+                exit(withError: ExitCode.validationFailure)
+            }
             exit(withError: error)
         }
     }
@@ -87,7 +96,10 @@ struct Kiln: ParsableCommand {
         guard let word = arguments.first, !word.hasPrefix("-"), !commands.contains(word) else {
             return nil
         }
-        let meant = Spelling.nearest(to: word, in: commands).map { "; did you mean \($0)?" } ?? "."
+        let synonym = ["ping": "health", "stop": "leave"][word]
+        let meant =
+            (synonym ?? Spelling.nearest(to: word, in: commands)).map { "; did you mean \($0)?" }
+            ?? "."
         return "there is no command \(printable(word))\(meant) The commands are: "
             + commands.joined(separator: ", ")
     }

@@ -17,19 +17,26 @@ struct FlushCommand: ParsableCommand {
         help: ArgumentHelp(
             "The prefix of the keys, followed by *.",
             valueName: "prefix*"))
-    var prefix: String
+    var prefix: String?
+
+    @Flag(help: "Delete every key, as memcached's flush_all does.")
+    var all = false
 
     @OptionGroup var keyOptions: KeyOptions
 
     @OptionGroup var options: QueryOptions
 
     func validate() throws {
+        guard all != (prefix != nil) else {
+            throw ValidationError("give either a prefix* or --all")
+        }
+        guard let prefix else { return }
         guard prefix.hasSuffix("*") else {
             throw ValidationError("the prefix must end in *, as in 'user:42:*'")
         }
         guard prefix.utf8.count > 1 else {
             throw ValidationError(
-                "* alone would delete every key: use memcached's flush_all for that")
+                "* alone would delete every key: use --all for that")
         }
         guard keyOptions.encoded || !Self.looksLikeGlob(prefix.dropLast()) else {
             throw ValidationError(
@@ -55,6 +62,13 @@ struct FlushCommand: ParsableCommand {
     }
 
     func run() throws {
+        guard let prefix else {
+            return try options.show { (client, server) throws(ConsoleError) in
+                try client.flushAll()
+                return try ClusterReport(
+                    .flush, Array(#"{"schema_version":1,"flushed":"*"}"#.utf8), server: server)
+            }
+        }
         let pattern = try keyOptions.pattern(prefix)
         // Print a note instead of failing, because keys made from URLs can legitimately contain ?
         // and [.
@@ -87,5 +101,43 @@ struct UsageCommand: ParsableCommand {
     func run() throws {
         let words = try prefix.map { $0.isEmpty ? [] : [try keyOptions.pattern($0)] } ?? []
         try showCluster(.usage, ["usage"] + words, options)
+    }
+}
+
+/// `kiln keys`: lists the keys with a prefix.
+struct KeysCommand: ParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "keys",
+        abstract: "List the keys with a prefix, from all nodes.",
+        discussion: """
+            Each node sends all its keys, so this can take long in a large cache; `kiln usage` is \
+            quick. Keys are percent-encoded. A key that has just become invalid may still be listed.
+            """)
+
+    @Argument(
+        help: ArgumentHelp("The prefix of the keys. (default: all keys)", valueName: "prefix"))
+    var prefix = ""
+
+    @Option(help: "The largest number of keys to list.")
+    var limit = 1_000
+
+    @OptionGroup var keyOptions: KeyOptions
+
+    @OptionGroup var options: QueryOptions
+
+    func validate() throws {
+        guard (1...KeyList.limit).contains(limit) else {
+            throw ValidationError("--limit must be between 1 and \(KeyList.limit)")
+        }
+    }
+
+    func run() throws {
+        let prefix = try keyOptions.bytes(
+            of: prefix.hasSuffix("*") ? String(prefix.dropLast()) : prefix)
+        try options.show { (client, server) throws(ConsoleError) in
+            let list = try KeyList(prefix: prefix, limit: limit, asking: &client, at: server)
+            if !list.isComplete { printError("kiln: note: there are more keys; raise --limit") }
+            return list
+        }
     }
 }

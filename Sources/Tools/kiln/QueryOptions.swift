@@ -19,13 +19,15 @@ enum OutputFormat: String, ExpressibleByArgument, CaseIterable {
 struct ServerOption: ParsableArguments {
     @Option(
         help: ArgumentHelp(
-            "The server: HOST:PORT, [IPV6]:PORT or the path of a Unix socket.",
+            "The server: HOST:PORT, [IPV6]:PORT or the path of a Unix socket. (default:"
+                + " KILN_SERVER, or 127.0.0.1:11211)",
             valueName: "host:port"))
-    var server = "127.0.0.1:11211"
+    var server: String?
 
     /// Returns the server's address with the client's credentials.
     func address(_ client: ClientSecurityOptions) throws(ConsoleError) -> ServerAddress {
-        try ServerAddress(server).under(client.security)
+        let text = server ?? ClientVariable.server.value ?? "127.0.0.1:11211"
+        return try ServerAddress(text).under(client.withVariables.security)
     }
 }
 

@@ -4,12 +4,14 @@ from collections.abc import Iterator
 
 import pytest
 
-from blackbox.cluster import Cluster
+from blackbox.cluster import Cluster, run_kiln
 
 
 @pytest.fixture(scope="session")
 def trio() -> Iterator[Cluster]:
     with Cluster([1, 1, 1], threads=2) as cluster:
+        # Traffic through one node would otherwise raise the warning about unprotected keys.
+        assert run_kiln("after-outage", "keep", "--server", cluster.nodes[0].name).returncode == 0
         yield cluster
         for node in cluster.nodes:
             assert node.is_running(), f"a node died: {node.log()[-2000:]}"

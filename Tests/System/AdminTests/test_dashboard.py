@@ -93,15 +93,14 @@ def test_a_rebalancing_is_one_event(tmp_path: Path) -> None:
         assert not re.search("is complete|switched owners|moving", text(page, "#events"))
 
 
-def test_a_hot_key_without_copies_is_a_warning(page: Page) -> None:
-    assert page.run("state.uncopied = new Map([['a', 3]]); judge().slice(0, 2)") == ["warn", "1 hot key has no copies."]
-
-
 def test_it_tells_which_keys_move(trio: Cluster, page: Page) -> None:
     wait_until(lambda: text(page, "#moves") == "No keys are moving.", "it knows the plan")
     trio.nodes[0].verb("rebalance pause")
     wait_until(lambda: "paused" in (text(page, "#moves") or ""), "it tells of the pause")
+    wait_until(lambda: text(page, "#sentence") == "Rebalancing is paused.", "the banner has the verdict of kiln status")
+    assert text(page, "#more").endswith("kiln rebalance resume")
     trio.nodes[0].verb("rebalance resume")
+    wait_until(lambda: text(page, "#sentence") == "All 3 nodes are serving.", "the warning ends")
     wait_until(lambda: text(page, "#moves") == "No keys are moving.", "it goes on")
 
 

@@ -13,7 +13,8 @@ from blackbox.waiting import wait_until
 from pages import api, get
 
 SCHEMA = json.loads((REPOSITORY / "docs/http-api.schema.json").read_text())
-PATHS = ["cluster", "members", "ring", "hotkeys", "why?key=some", "usage?prefix=some", "events", "locks", "history", "rebalance"]
+PATHS = ["cluster", "members", "ring", "hotkeys", "why?key=some", "usage?prefix=some", "events", "locks", "history", "rebalance",
+         "status"]
 
 
 def judge(name: str, answer: dict) -> None:

@@ -136,7 +136,8 @@ import Testing
             (
                 "dance",
                 "unknown verb; hotkeys [n=N], hotkeys pin KEY copies=N, hotkeys unpin KEY, why KEY,"
-                    + " top [n=N], flush PREFIX*, usage [PREFIX], restart, restart status,"
+                    + " top [n=N], flush PREFIX*, usage [PREFIX], status, settings,"
+                    + " restart, restart status,"
                     + " restart member NAME, members, ring, ring table,"
                     + " ring locate KEY.., ring split KEY,"
                     + " clients, follow, follow on, follow observe, follow off,"
@@ -146,7 +147,7 @@ import Testing
                     + " outage-answers, outage-answers soft, outage-answers errors,"
                     + " after-outage, after-outage auto, after-outage forget, after-outage keep,"
                     + " discard-absent, forget NAME,"
-                    + " leave are known"
+                    + " leave, leave plan [NAME] are known"
             ),
         ])
     func refusesQuestions(words: String, reason: String) throws {

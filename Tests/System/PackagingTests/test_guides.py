@@ -100,6 +100,6 @@ def test_the_map_names_files_that_exist() -> None:
 
 
 def test_the_chart_and_the_change_log_have_the_current_version() -> None:
-    (version,) = re.findall(r'current = "(.*)"', (REPOSITORY / "Sources/Node/CacheNode/KilnVersion.swift").read_text())
+    (version,) = re.findall(r'current = "(.*)"', (REPOSITORY / "Sources/Node/NodeTransport/KilnVersion.swift").read_text())
     assert f"\nversion: {version}\n" in (REPOSITORY / "docker/helm/kiln/Chart.yaml").read_text()
     assert version in re.findall(r"(?m)^## (\S+)", (REPOSITORY / "CHANGELOG.md").read_text())

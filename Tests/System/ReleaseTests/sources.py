@@ -17,7 +17,7 @@ def tagged_copy(folder: Path) -> str:
     folder.mkdir()
     copy = ["xargs", "-0", "cp", "--parents", "--no-dereference", "--target-directory", folder]
     subprocess.run(copy, cwd=REPOSITORY, input=names, check=True)
-    version = re.search(r'current = "(.*)"', (folder / "Sources/Node/CacheNode/KilnVersion.swift").read_text())
+    version = re.search(r'current = "(.*)"', (folder / "Sources/Node/NodeTransport/KilnVersion.swift").read_text())
     assert version
     git = ["git", "-C", folder, "-c", "user.name=a", "-c", "user.email=a@example.com"]
     for words in (["init", "-q"], ["add", "-A"], ["commit", "-qm", "release"], ["tag", version[1]]):

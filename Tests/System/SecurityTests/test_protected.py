@@ -102,6 +102,10 @@ def test_protection_or_a_word_is_enough(authority: Authority, identity: tuple[Pa
         login = LOGIN if "-Y" in flags else b""
         with Server("kiln", "-l", "0.0.0.0:0", "-t", "1", *flags, context=context, login=login) as server:
             assert server.is_running()
+            with server.connect() as connection:
+                connection.send(b"kiln status\r\n")
+                status = connection.read_until(b"END\r\n")
+            assert (b"need no login" in status, b"sent unencrypted" in status) == ("--insecure" in flags, "-Y" in flags)
             # With client certificates nothing is left to be said.
             assert ("warning" in server.log()) == ("--tls-cert" not in flags)
 

@@ -36,6 +36,7 @@ import Testing
         (near.memoryReads, near.socketReads, near.forwardedReads) = (1.5, 2.5, 3.5)
         (near.savedBytes, near.copies) = (4.5, 5)
         account.load.near = near
+        account.load.concerns = 9
         account.load.writeWaits = [.init(holder: NodeID(.max), writes: 0.5, nanoseconds: 1e5)]
         var key = CoherenceMessage.Account.Key([107, 0, 255])
         (key.reads, key.writes, key.hits, key.misses) = (1.5, 2.5, 3.5, 4.5)
@@ -74,7 +75,7 @@ import Testing
                 milliseconds: 1000 operations: 1e9 bytes: 0.25 hits: 3 misses: 4
                 sampling_period: 8 connections: 5 live_bytes: 6 limit_bytes: 17592186044416
                 loops: 0.5 loops: 1 loops: 0.25 soft_answers: 12 owed_deletes: 3
-                client_keys: 900 forwarded_keys: 40
+                client_keys: 900 forwarded_keys: 40 concerns: 9
                 near {
                   memory_reads: 1.5 socket_reads: 2.5 forwarded_reads: 3.5 saved_bytes: 4.5
                   copies: 5

@@ -46,23 +46,24 @@ import Testing
     }
 
     @Test(arguments: [
-        ("", "1  yes\n"),
-        (#","weight_in_force":1,"set_weight":null,"draining":false,"trial_s":0"#, "1  yes\n"),
+        ("", "1  yes    -\n"),
+        (#","version":"0.2.0""#, "1  yes    0.2.0\n"),
+        (#","weight_in_force":1,"set_weight":null,"draining":false,"trial_s":0"#, "1  yes    -\n"),
         (
             #","weight_in_force":0,"set_weight":null,"draining":true,"trial_s":0"#,
-            "0  yes    drained\n"
+            "0  yes    -        drained\n"
         ),
         (
             #","weight_in_force":1,"set_weight":null,"draining":true,"trial_s":0"#,
-            "1  yes    being drained\n"
+            "1  yes    -        being drained\n"
         ),
         (
             #","weight_in_force":3,"set_weight":3,"draining":false,"trial_s":0"#,
-            "3  yes    weight set to 3 by `kiln weight` (originally 1)\n"
+            "3  yes    -        weight set to 3 by `kiln weight` (originally 1)\n"
         ),
         (
             #","weight_in_force":null,"set_weight":null,"draining":false,"trial_s":12"#,
-            "1  yes    in quarantine after repeated failures: gets its keys back in 12 s\n"
+            "-        in quarantine after repeated failures: gets its keys back in 12 s\n"
         ),
     ])
     func membersExplainThemselves(_ facts: String, _ end: String) throws {

@@ -49,16 +49,16 @@ import Testing
                 ("a", FetchedItem(key: "a", flags: 7, cas: 9, value: Array("é\n".utf8))),
                 ("b", FetchedItem(key: "b", flags: 0, cas: 10, value: [0xFF, 0x00])),
                 ("c", nil),
-            ], on: server)
+            ], secondsLeft: ["a": 60], on: server)
         #expect(
             report.json.description == """
                 {"schema_version":1,"server":"[::1]:11211","items":[\
                 {"key":"a","found":true,"flags":7,"bytes":3,"cas":9,"encoding":"utf8",\
-                "value":"é\\n"},\
+                "value":"é\\n","ttl_s":60},\
                 {"key":"b","found":true,"flags":0,"bytes":2,"cas":10,"encoding":"base64",\
-                "value":"/wA="},\
+                "value":"/wA=","ttl_s":null},\
                 {"key":"c","found":false,"flags":null,"bytes":null,"cas":null,"encoding":null,\
-                "value":null}]}
+                "value":null,"ttl_s":null}]}
                 """)
     }
 
@@ -67,12 +67,12 @@ import Testing
             found: [
                 ("a", FetchedItem(key: "a", flags: 70, cas: 9, value: [0xFF, 0x41, 0x0A])),
                 ("missing", nil),
-            ], on: server)
+            ], secondsLeft: ["a": 60], on: server)
         #expect(
             report.table(styled: false) == """
-                KEY      FOUND  FLAGS  BYTES  VALUE
-                a        yes       70      3  \\xffA\\n
-                missing  no         -      -  -
+                KEY      FOUND  FLAGS  BYTES  TTL S  VALUE
+                a        yes       70      3     60  \\xffA\\n
+                missing  no         -      -      -  -
 
                 """)
     }

@@ -26,6 +26,7 @@ import Testing
             facts?.isNear = Bool.random(using: &random)
             facts?.onlyJoins = Bool.random(using: &random)
             facts?.restrictions = Restrictions(rawValue: .random(in: 0...3, using: &random))
+            facts?.release = .random(in: 0...99_999_999, using: &random)
             facts?.heirOf = Bool.random(using: &random) ? 0 : random.next()
         }
         let accusers = Int.random(in: 0...8, using: &random)

@@ -22,6 +22,7 @@ extension SWIMInstance.Metadata {
             http: SWIMInstance.Address(member.http?.text ?? ""), zone: member.zone,
             weight: UInt32(member.weight))
         protocolVersion = settings.protocolVersion
+        release = settings.release.number
         isNear = member.isNear
         heirOf = member.heirOf
         if case .join = start { onlyJoins = true }

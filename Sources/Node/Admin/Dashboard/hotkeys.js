@@ -97,7 +97,6 @@ function showKeys(answer) {
   for (const row of wanted) if (row.details) explain(row);
 
   const hot = answer.hot_keys.filter((key) => key.state === "hot").length;
-  state.hotCount = hot;
   byId("keys").hidden = wanted.length === 0;
   byId("no-keys").hidden = wanted.length > 0;
   write(byId("no-keys"), "No key is requested often enough to be listed.");

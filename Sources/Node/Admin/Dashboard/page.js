@@ -1,5 +1,5 @@
 // Polls the node and summarizes its state in one sentence.
-const state = { members: [], colours: new Map(), cluster: null, node: null, hotCount: 0, uncopied: new Map(), isPaused: false, lostSince: null, after: 0, usagePrefix: "" };
+const state = { members: [], colours: new Map(), cluster: null, node: null, status: null, isPaused: false, lostSince: null, after: 0, usagePrefix: "" };
 const rates = new Chart("Requests", "served per second", [["all nodes", "one"], ["this node", "two"]], (value) => short(value));
 const hits = new Chart("Hit ratio", "share of reads", [["all nodes, since this page opened", "one"], ["this node", "two"]], percent);
 hits.fixedTop = 1;
@@ -54,41 +54,15 @@ function span(seconds) {
 
 /** Returns the health level, a headline for the worst known problem, and an explanation. */
 function judge() {
-  const { cluster, node } = state;
-  // Near nodes own no keys, and come and go with their machines.
-  const members = state.members.filter((member) => !member.near || member.voter);
-  const down = members.filter((member) => member.state !== "alive" && member.state !== "left");
-  const present = members.filter((member) => member.state !== "left").length;
   if (state.lostSince !== null) {
     const silence = span(Math.max(1, Math.round((performance.now() - state.lostSince) / 1000)));
     return ["bad", `This node has not answered for ${silence}.`, "The page shows the last data received."];
   }
-  const names = down.map((member) => `${member.name} is ${member.state}`).join(", ");
-  if (!node.ready) {
-    // A serve lease needs a majority of the voters, so missing nodes are the likely cause.
-    return ["bad", "This node is not serving.", sentence(node.not_ready_because) + (names && ` ${names}.`)];
-  }
-  if (down.length) {
-    return ["warn", `${present - down.length} of ${present} nodes are serving.`, `${names}. Other nodes take over a failed node's keys within three seconds.`];
-  }
-  if (cluster && cluster.leader === null) {
-    return ["warn", "The cluster has no leader.", "Unless a leader is elected, all nodes stop serving within two seconds."];
-  }
-  const silent = [...state.silence].filter(([, rounds]) => rounds > 2).map(([client]) => nodeName(client))
-    .filter((name) => members.some((member) => member.name === name));
-  if (silent.length) {
-    return ["warn", `${present - silent.length} of ${present} nodes are responding.`, `Alive, but not reporting their load: ${silent.join(", ")}.`];
-  }
-  if (errors.points.slice(-10).some((point) => point.values[1] > 0)) return ["warn", "Clients are being refused.", "The node has reached its connection limit. Raise -c or use fewer connections."];
-  if (cluster?.unprotected_because) return ["warn", "Clients may read stale values after an outage.", sentence(cluster.unprotected_because)];
-  const uncopied = [...state.uncopied].filter(([, rounds]) => rounds > 2).map(([key]) => key);
-  const owners = members.filter((member) => member.in_ring && (member.weight_in_force ?? member.weight) > 0);
-  if (uncopied.length && owners.length > 1 && node.hot_keys === "on") {
-    return ["warn", `${count(uncopied.length, "hot key has", "hot keys have")} no copies.`, "The owner serves all reads. Select the key below to see why."];
-  }
-  const hot = state.hotCount === 0 ? "No key is hot." : `${count(state.hotCount, "key is", "keys are")} hot.`;
-  if (present === 1) return ["good", "The node is serving.", hot];
-  return ["good", present === 2 ? "Both nodes are serving." : `All ${present} nodes are serving.`, `${hot} The leader is ${cluster.leader}.`];
+  const { level, verdict, checks } = state.status;
+  const { advice, command } = checks.find((check) => check.finding === verdict);
+  if (level !== "ok") return [level === "warning" ? "warn" : "bad", verdict, advice + (command ? ` Command: ${command}` : "")];
+  const hot = checks.find((check) => check.topic === "hot-keys").finding;
+  return ["good", verdict, state.members.length > 1 ? `${hot} The leader is ${state.cluster.leader}.` : hot];
 }
 
 function showHealth() {
@@ -105,12 +79,13 @@ let round = 0;
 async function update() {
   try {
     const isSlow = round % 3 === 0;
-    const [overview, history, keys, events, plan, members, ring, usage] = await Promise.all([
-      ask("cluster"), ask(`history?after=${state.after}`), ask("hotkeys?n=25").catch((error) => error), ask("events"),
+    const [status, overview, history, keys, events, plan, members, ring, usage] = await Promise.all([
+      ask("status"), ask("cluster"), ask(`history?after=${state.after}`), ask("hotkeys?n=25").catch((error) => error), ask("events"),
       ask("rebalance").catch(() => null),
       isSlow ? ask("members") : null, isSlow ? ask("ring") : null, isSlow ? askForUsage() : null,
     ]);
     round += 1;
+    state.status = status;
     if (members) state.members = members.members;
     if (ring) state.ring = ring;
     if (usage) showUsage(usage);
@@ -124,9 +99,6 @@ async function update() {
       byId("no-keys").hidden = false;
       write(byId("no-keys"), sentence(keys.message));
     } else {
-      // Count consecutive polls, because a key that has just been promoted has no copies yet.
-      state.uncopied = new Map(keys.hot_keys.filter((key) => key.state === "hot" && key.copies.length === 0)
-        .map((key) => [key.key, (state.uncopied.get(key.key) ?? 0) + 1]));
       state.keys = keys;
       showKeys(keys);
     }

@@ -20,6 +20,12 @@ extension ServerAnswer {
             askCluster()
         case "hotkeys": answerHotKeys()
         case "top": answerTop()
+        case "status" where words.count == 1:
+            guard shared.hotKeys.isOn else {
+                return answer(ClusterStatus(StatusFacts(shared, nil)).json)
+            }
+            ask(.list(StatusFacts.question), .status)
+        case "settings" where words.count == 1: answerSettings()
         case "why" where words.count == 2: answerWhy(words[1])
         case "why": refuse("why: one key, percent-encoded")
         case "region" where words.count == 1: answerRegion()
@@ -48,6 +54,16 @@ extension ServerAnswer {
 
     private mutating func answer(_ json: JSONLine) {
         text.append(text: ControlAnswer.json(json.closed).text)
+    }
+
+    private mutating func answerSettings() {
+        guard client.pointee.mayAdminister else {
+            return refuse(NodeVerb(of: words)?.refusal ?? "settings is for administrators")
+        }
+        guard let json = RunningSettings.json else {
+            return refuse("an embedded node has no options")
+        }
+        text.append(text: ControlAnswer.json(json).text)
     }
 
     // MARK: hotkeys and top

@@ -2,6 +2,7 @@
 internal import DataPlane
 internal import MemcacheProtocol
 internal import NodeControl
+internal import NodeTransport
 internal import Primitives
 internal import Synchronization
 

@@ -17,7 +17,7 @@ internal import Synchronization
 struct HotKeyStream: ReplyStream {
     /// The `kiln` subcommand that this stream answers.
     enum Verb {
-        case hotkeys, top, why, usage
+        case hotkeys, top, why, usage, status
     }
 
     /// The number of keys looked up per step, so that other requests can run in between.
@@ -70,6 +70,7 @@ struct HotKeyStream: ReplyStream {
     private func compose(
         _ answer: HotKeyReport, _ shared: NodeShared, _ now: ClockReading
     ) -> JSONLine {
+        if verb == .status { return ClusterStatus(StatusFacts(shared, answer)).json }
         let summary = answer.summary
         var json = JSONLine()
         json.add("schema_version", JSONLine.schemaVersion)
@@ -244,6 +245,7 @@ extension CoherenceMessage.Load {
         forwardedKeys = Int(clamping: totals[.forwardedKeyRate])
         liveBytes = totals.store.liveBytes
         limitBytes = shared.shards.pool.limitBytes
+        concerns = NodeConcerns(of: shared, connections: connections).rawValue
         guard let outages = shared.cluster?.outages else { return }
         (softAnswers, owedDeletes) = outages.use {
             (Int(clamping: $0.earlyAnswers + $0.lateAnswers), $0.count)

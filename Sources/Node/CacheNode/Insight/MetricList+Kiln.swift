@@ -2,6 +2,7 @@
 internal import DataPlane
 internal import HotKeys
 internal import NodeMemory
+internal import NodeTransport
 internal import NodeViews
 internal import Storage
 internal import Synchronization

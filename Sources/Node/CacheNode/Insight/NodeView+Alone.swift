@@ -37,6 +37,7 @@ extension NodeView {
         member.add("peer", "")
         member.add("http", http.text)
         member.add("zone", "")
+        member.add("version", KilnVersion.current)
         member.add("weight", 1)
         member.add("voter", false)
         member.add("incarnation", 0)

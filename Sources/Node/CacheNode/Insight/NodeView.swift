@@ -27,29 +27,10 @@ public struct NodeView: Sendable {
     let http: NodeAddress
 
     /// The indexes of the event loops that have been stuck for a second or more.
-    public var hangingLoops: [Int] {
-        let now = shared.clock.now.nanoseconds
-        return shared.counters.indices.filter { number in
-            let last = Int64(bitPattern: shared.counters[number][.lastTurn])
-            // 0 means that the loop has only just started.
-            return last != 0 && now - last >= LoopUpkeep.hangNanoseconds
-        }
-    }
+    public var hangingLoops: [Int] { shared.hangingLoops }
 
     /// The reason why clients should use another node; nil if this node is serving its keys.
-    public var reasonNotReady: String? {
-        if shared.isLeaving.load(ordering: .relaxed) { return "the node is stopping" }
-        let hanging = hangingLoops
-        guard hanging.isEmpty else { return "stuck event loops: \(hanging)" }
-        guard let cluster = shared.cluster else { return nil }
-        guard cluster.table.withLock({ $0 != nil }) else {
-            return "the node has not joined a cluster yet"
-        }
-        guard cluster.lease.end <= shared.clock.now else { return nil }
-        // Include the error text that clients see, so that operators can connect it to this cause.
-        let reason = cluster.metrics.withLock { $0.voters.whyNothingIsServed }
-        return "\(reason); clients get the error \"no serve lease\""
-    }
+    public var reasonNotReady: String? { shared.reasonNotReady }
 
     /// Returns true if the node has yet to get its share of the keys, and has served for less than
     /// `seconds`.
@@ -74,6 +55,7 @@ public struct NodeView: Sendable {
     {
         switch (words.first, words.count) {
         case ("overview", 1): askForOverview(then)
+        case ("status", 1): askForStatus(then)
         case ("hotkeys", _): askForHotKeys(words.dropFirst(), then)
         case ("why", 2): askWhy(words[1], then)
         case ("usage", 1), ("usage", 2): askForUsage(words.count < 2 ? "" : words[1], then)
@@ -89,13 +71,24 @@ public struct NodeView: Sendable {
         default:
             then {
                 .refused(
-                    "overview, members, ring, raft, events, locks, rebalance, hotkeys, why and"
-                        + " usage are known")
+                    "overview, status, members, ring, raft, events, locks, rebalance, hotkeys,"
+                        + " why and usage are known")
             }
         }
     }
 
     static let busy = "too many questions, ask again"
+
+    private func askForStatus(_ then: @escaping @Sendable (@escaping UnspokenAnswer) -> Void) {
+        let shared = shared
+        let request = HotKeyRequest(.list(StatusFacts.question)) { report in
+            then { .json(ClusterStatus(StatusFacts(shared, report)).json.closed) }
+        }
+        guard shared.hotKeys.isOn else {
+            return then { .json(ClusterStatus(StatusFacts(shared, nil)).json.closed) }
+        }
+        if !shared.hotKeys.ask(request) { then { .unavailable(Self.busy) } }
+    }
 
     private func askForHotKeys(
         _ words: ArraySlice<String>, _ then: @escaping @Sendable (@escaping UnspokenAnswer) -> Void

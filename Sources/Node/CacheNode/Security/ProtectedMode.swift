@@ -29,19 +29,26 @@ enum ProtectedMode {
         host.contains(":") ? "[\(host)]:\(port)" : "\(host):\(port)"
     }
 
+    /// Returns the non-loopback listeners without authentication, and those with plain passwords.
+    static func exposed(
+        _ listeners: [Listener], _ configuration: NodeConfiguration
+    ) -> (withoutLogin: [Listener], unencrypted: [Listener]) {
+        let open = listeners.filter { !$0.isLocal }
+        return (
+            open.filter { !configuration.requiresLogin && !configuration.asksForCertificates($0) },
+            open.filter { configuration.authFile != nil && !$0.usesTLS }
+        )
+    }
+
     /// Warns about non-loopback listeners that lack authentication or send passwords unencrypted.
     static func warn(_ configuration: NodeConfiguration, _ listeners: [Listener], _ logger: Logger)
     {
-        let open = listeners.filter { !$0.isLocal }
         func names(_ listeners: [Listener]) -> String {
             let names = listeners.map(\.address)
             return names.indices.filter { !names[..<$0].contains(names[$0]) }.map { names[$0] }
                 .joined(separator: " ")
         }
-        let asksNobody = open.filter {
-            !configuration.requiresLogin && !configuration.asksForCertificates($0)
-        }
-        let isPlain = open.filter { configuration.authFile != nil && !$0.usesTLS }
+        let (asksNobody, isPlain) = exposed(listeners, configuration)
         if !asksNobody.isEmpty {
             logger.warning(
                 "\(names(asksNobody)) requires no login: any client can read and change all items"

@@ -18,6 +18,8 @@ struct ShardSummary: Sendable {
     var oldestSeconds = 0
     /// The time of the last search for the oldest item, in seconds of the node's clock.
     var agedAt: Int64?
+    /// The evictions of recently used items, and the period in which that count was last halved.
+    var youngEvictions: (count: UInt64, period: Int64) = (0, 0)
     /// Counters of fill leases.
     var fills = FillLeases.Statistics()
     /// Items that were kept and reused after this node regained ownership of their keys.
@@ -65,6 +67,9 @@ extension NodeShared {
     /// Seconds between searches for the oldest item, since a search may scan thousands of dead
     /// items.
     private static let agingSeconds: Int64 = 10
+    /// The idle time below which an evicted item counts as young.
+    static let youngSeconds: UInt32 = 300
+    private static let halfLifeSeconds: Int64 = 5
 
     /// Publishes the statistics of the shards that a loop maintains.
     func publishSummary(of loop: Int, at now: Instant) {
@@ -79,6 +84,12 @@ extension NodeShared {
             if isAging { part.oldestSeconds = shard.store.oldestSeconds(at: now) }
             summary.add(part)
         }
+        let period = second / Self.halfLifeSeconds
+        var count = former.youngEvictions.count >> (period - former.youngEvictions.period)
+        if summary.store.evictedSeconds < Self.youngSeconds {
+            count += summary.store.evictions - min(summary.store.evictions, former.store.evictions)
+        }
+        summary.youngEvictions = (count, period)
         summaries[loop].value = summary
     }
 }

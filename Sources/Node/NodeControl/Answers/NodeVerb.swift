@@ -39,6 +39,8 @@ package struct NodeVerb: Equatable {
         NodeVerb("why", "KEY", isOfCluster: false), NodeVerb("top", "[n=N]", isOfCluster: false),
         NodeVerb("flush", "PREFIX*", isOfCluster: false),
         NodeVerb("usage", "[PREFIX]", isOfCluster: false),
+        NodeVerb("status", isOfCluster: false),
+        NodeVerb("settings", "", .administrators, isOfCluster: false),
         NodeVerb("restart", "", .administrators, isOfCluster: false),
         NodeVerb("restart status", isOfCluster: false),
         NodeVerb("restart member", "NAME", .administrators),

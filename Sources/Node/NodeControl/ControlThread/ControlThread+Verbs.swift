@@ -193,6 +193,7 @@ extension ControlThread {
         json.add("peer", facts.peer.text)
         json.add("http", facts.http.text)
         json.add("zone", facts.zone)
+        json.add("version", optional: ReleaseText.name(of: facts))
         json.add("weight", Int(facts.weight))
         json.add("voter", instance.raft.configuration.voters.contains(known.id))
         json.add("incarnation", Int(clamping: known.bootID))

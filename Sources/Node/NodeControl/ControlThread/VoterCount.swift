@@ -13,6 +13,9 @@ package struct VoterCount: Equatable, Sendable {
     /// True if a majority responds; without one, nothing commits and no node may serve.
     var isMajority: Bool { 2 * (voters - silent.count) > voters }
 
+    /// The number of further voters that the cluster can lose.
+    package var spare: Int { max(0, voters - silent.count - (voters / 2 + 1)) }
+
     /// The number of voters that have to come back.
     var missing: Int { max(0, voters / 2 + 1 - (voters - silent.count)) }
 

@@ -72,13 +72,26 @@ package struct ClusterMetrics: Sendable {
 package struct Problems: Sendable {
     /// True if the node has given up its vote, because the disk of its data directory is full.
     package var isDiskFull = false
-    /// The reason why clients may read stale values after an outage, if they may.
-    package var unprotectedKeys: String?
+    /// The reason why clients may read stale values after an outage, and the setting that is safe.
+    package var unprotectedKeys: (reason: String, cure: String)?
+    /// The running members of an older release than the newest among them.
+    package var outdated: [String] = []
 }
 
 extension ClusterMetrics {
     /// Member states with their display names.
     private static let states = SWIMInstance.Status.allCases.map { (status: $0, text: "\($0)") }
+
+    private static func outdated(among members: [SWIMInstance.Member]) -> [String] {
+        // Releases before this field count by their protocol, and a release that gossip has yet to
+        // bring must not count as older.
+        let running = members.lazy.filter { $0.status == .alive && $0.metadata.protocolVersion > 0 }
+        let version = running.map(\.metadata.protocolVersion).max() ?? 0
+        let release = running.map(\.metadata.release).max() ?? 0
+        return running.map(\.metadata).filter {
+            $0.protocolVersion < version || $0.release > 0 && $0.release < release
+        }.map(\.name).sorted()
+    }
 
     /// Replaces the metrics with the current ones.
     mutating func update(from control: ControlThread) {
@@ -111,9 +124,11 @@ extension ClusterMetrics {
         isRebalancingPaused = instance.state.operatorOverrides.isPaused
         draining = instance.state.operatorOverrides.drains.count
         problems.isDiskFull = control.disk != nil && !instance.hasDisk
-        problems.unprotectedKeys = instance.topology.flatMap {
-            OutageProtection($0, control).warning
+        problems.unprotectedKeys = instance.topology.flatMap { topology in
+            let cure = topology.ring.afterOutage == .keep ? AfterOutage.auto : .forget
+            return OutageProtection(topology, control).warning.map { ($0, cure.name) }
         }
+        problems.outdated = Self.outdated(among: swim.members + [swim.myself])
         firstShare.update(instance, at: control.now)
     }
 }

@@ -191,6 +191,22 @@ struct UsageAnswer: ClusterAnswer {
     }
 }
 
+/// The answer to `kiln config running`.
+struct SettingsAnswer: ClusterAnswer {
+    struct Setting: Decodable {
+        let name, source: String
+        let value: String?
+    }
+
+    let settings: [Setting]
+
+    var rows: Table? {
+        Table(["OPTION", "VALUE", "SOURCE"], of: settings) {
+            [$0.name, $0.value ?? "-", $0.source]
+        }
+    }
+}
+
 /// The answer to `kiln flush`.
 struct FlushAnswer: ClusterAnswer {
     let flushed: String

@@ -29,6 +29,8 @@ public struct ClusterReport: Report {
         public static let clients = Kind(answer: ClientsAnswer.self)
         /// `kiln follow`.
         public static let follow = Kind(answer: FollowAnswer.self)
+        /// `kiln config running`.
+        public static let settings = Kind(answer: SettingsAnswer.self)
         /// `kiln usage`.
         public static let usage = Kind(answer: UsageAnswer.self)
         /// `kiln flush`.

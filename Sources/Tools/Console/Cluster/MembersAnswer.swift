@@ -6,6 +6,7 @@ package struct MembersAnswer: ClusterAnswer {
         package let weight: Int
         /// The member's current weight in the routing table; nil if it is not in that table.
         package let weightInForce: Int?
+        let version: String?
         let setWeight, trialS: Int?
         let draining, near: Bool?
 
@@ -50,12 +51,13 @@ package struct MembersAnswer: ClusterAnswer {
     var rows: Table? {
         let hasNotes = members.contains { !$0.note.isEmpty }
         return Table(
-            ["NAME", "STATE", "RING", "CLIENT", "PEER", "ZONE", ">WEIGHT", "VOTES"]
+            ["NAME", "STATE", "RING", "CLIENT", "PEER", "ZONE", ">WEIGHT", "VOTES", "VERSION"]
                 + (hasNotes ? ["NOTE"] : []), of: members
         ) {
             [
                 $0.name, $0.state, $0.inRing ? "yes" : "no", $0.client, $0.peer, $0.zone,
                 "\($0.weightInForce ?? $0.weight)", $0.voter ? "yes" : "no",
+                $0.version ?? "-",
             ] + (hasNotes ? [$0.note] : [])
         }
     }

@@ -7,7 +7,7 @@ struct ConfigCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "config",
         abstract: "Show or check the settings of a node.",
-        subcommands: [Print.self, Check.self],
+        subcommands: [Print.self, Running.self, Check.self],
         defaultSubcommand: Print.self)
 
     /// `kiln config print`: shows every setting and where it was set.
@@ -37,6 +37,21 @@ struct ConfigCommand: ParsableCommand {
                 ServeSettings(arguments: arguments, environment: ServeStart.variables()))
             try reporting { () throws(ConsoleError) in try output.show(settings) }
         }
+    }
+
+    /// `kiln config running`: shows the settings that are in force on a node.
+    struct Running: ParsableCommand {
+        static let configuration = CommandConfiguration(
+            commandName: "running",
+            abstract: "Show every setting of a running node and where it was set.",
+            discussion: """
+                A reloaded setting that needs a restart still has its old value. Requires a local \
+                connection or the admin right.
+                """)
+
+        @OptionGroup var options: QueryOptions
+
+        func run() throws { try showCluster(.settings, ["settings"], options) }
     }
 
     /// `kiln config check`: validates a configuration file.

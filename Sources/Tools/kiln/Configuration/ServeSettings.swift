@@ -104,12 +104,19 @@ struct ServeSettings {
         }
     }
 
+    /// Takes the settings with these names from `other`.
+    mutating func adopt(_ names: [String], from other: ServeSettings) {
+        for name in names { settings[name] = other.settings[name] }
+    }
+
     private mutating func readEnvironment(_ environment: [String: String]) {
         for (variable, value) in environment.sorted(by: { $0.key < $1.key })
         where variable.hasPrefix("KILN_") && !value.isEmpty && variable != "KILN_CONFIG" {
             guard let option = ServeOption.all.first(where: { $0.variable == variable }) else {
                 // Other programs may also set KILN_ variables, so warn only about likely typos.
-                if let near = ServeOption.misspelled(String(variable.dropFirst(5))) {
+                if ClientVariable(rawValue: variable) == nil,
+                    let near = ServeOption.misspelled(String(variable.dropFirst(5)))
+                {
                     warnings.append("\(variable) is not a setting; did you mean \(near.variable)?")
                 }
                 continue

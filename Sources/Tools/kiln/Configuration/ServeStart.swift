@@ -2,6 +2,7 @@ import Admin
 import ArgumentParser
 import CLinux
 import CacheNode
+import Console
 import Glibc
 import Logging
 internal import NodeControl
@@ -63,6 +64,8 @@ struct ServeStart {
         // below.
         if (try? node.validate()) != nil { warnings += Self.warnings(for: node) }
         for warning in warnings { logger.warning("\(warning)") }
+        var inForce = settings ?? ServeSettings(arguments: arguments, environment: [:])
+        RunningSettings.json = "\(inForce.json)"
         let code = try CacheNodeMain.run(
             node, verbosity: verbosity, logger: logger,
             http: { node, sockets, logger in
@@ -74,8 +77,10 @@ struct ServeStart {
                 return nil
             }
             let after = ServeSettings(arguments: arguments, environment: environment)
-            guard let node = reload(from: before, to: after, logger) else { return nil }
+            guard let (node, applied) = reload(from: before, to: after, logger) else { return nil }
             settings = after
+            inForce.adopt(applied, from: after)
+            RunningSettings.json = "\(inForce.json)"
             return node
         }
         if code != 0 { throw ExitCode(code) }
@@ -136,7 +141,7 @@ struct ServeStart {
     /// Returns nil if the settings are invalid or no change can be applied without a restart.
     private func reload(
         from before: ServeSettings, to after: ServeSettings, _ logger: Logger
-    ) -> NodeConfiguration? {
+    ) -> (NodeConfiguration, applied: [String])? {
         var problems = after.problems.map(\.description)
         var configuration: NodeConfiguration?
         do {
@@ -172,6 +177,6 @@ struct ServeStart {
                 "changed": "\(applied.isEmpty ? "nothing" : applied.joined(separator: " "))",
                 "needs_restart": "\(waiting.isEmpty ? "nothing" : waiting.joined(separator: " "))",
             ])
-        return applied.isEmpty ? nil : configuration
+        return applied.isEmpty ? nil : (configuration, applied)
     }
 }

@@ -29,7 +29,7 @@ extension WholeCluster {
     func settings(of node: ClusterNode) -> ControlPlaneInstance.Settings {
         var settings = settings
         settings.protocolVersion = node.protocolVersion
-        settings.oldestVersion = PeerVersions.oldest
+        settings.release.oldestVersion = PeerVersions.oldest
         return settings
     }
 

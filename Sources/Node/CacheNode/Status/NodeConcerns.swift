@@ -1,0 +1,45 @@
+// The problems that only a node itself can see, which it reports with its load.
+internal import NodeControl
+internal import NodeTransport
+internal import Placement
+internal import Synchronization
+
+/// A node's own problems; the bits are those of Load.concerns in proto/coherence.proto.
+struct NodeConcerns: OptionSet, Sendable {
+    let rawValue: UInt64
+
+    static let evictsYoungItems = Self(rawValue: 1)
+    static let connectionLimit = Self(rawValue: 2)
+    static let fullDisk = Self(rawValue: 4)
+    static let noLogin = Self(rawValue: 8)
+    static let plainPasswords = Self(rawValue: 16)
+    static let plainLinks = Self(rawValue: 32)
+}
+
+extension NodeConcerns {
+    /// The recent evictions of young items that show a lack of memory, about ten a second.
+    private static let youngEvictionLimit: UInt64 = 100
+
+    /// Finds the problems of this node, which has `connections` clients.
+    init(of shared: NodeShared, connections: Int) {
+        self = []
+        let evictions = shared.summaries.reduce(0) { $0 + $1.value.youngEvictions.count }
+        if evictions >= Self.youngEvictionLimit { insert(.evictsYoungItems) }
+        if connections * 20 >= shared.live.connectionLimit.load(ordering: .relaxed) * 19 {
+            insert(.connectionLimit)
+        }
+        let exposed = ProtectedMode.exposed(shared.listeners, shared.configuration)
+        let isOpen = shared.listeners.contains { !$0.isLocal }
+        let isLoginOptional = shared.transition.allowsAnonymous
+        // A reload can require a login that was optional at the start.
+        if shared.accounts == nil ? !exposed.withoutLogin.isEmpty : isOpen && isLoginOptional {
+            insert(.noLogin)
+        }
+        if !exposed.unencrypted.isEmpty { insert(.plainPasswords) }
+        guard let cluster = shared.cluster else { return }
+        if cluster.metrics.withLock({ $0.problems.isDiskFull }) { insert(.fullDisk) }
+        let host = cluster.member.peer.host
+        let isRemote = host != "localhost" && !PeerAddress(numbers: host).isOfThisMachine
+        if isRemote, cluster.tls?.allowsPlain ?? true { insert(.plainLinks) }
+    }
+}

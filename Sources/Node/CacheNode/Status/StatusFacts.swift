@@ -1,0 +1,79 @@
+// Collects what `kiln status` judges: this node's view of the cluster, and every node's load.
+internal import Coherence
+internal import HotKeys
+internal import NodeControl
+internal import NodeTransport
+internal import NodeViews
+internal import Placement
+internal import Primitives
+internal import Synchronization
+
+/// The state of a cache, as one node sees it.
+struct StatusFacts {
+    /// A node that was asked for its load.
+    struct Node {
+        var name: String
+        var isNear = false
+        /// Its load; nil if it did not answer in time.
+        var load: CoherenceMessage.Load?
+
+        var concerns: NodeConcerns { NodeConcerns(rawValue: load?.concerns ?? 0) }
+    }
+
+    /// A key that the hot-key policy treats as hot.
+    struct HotKey {
+        var name: String
+        var operations: Double
+        /// True if the key has waited some seconds for copies that it could have.
+        var lacksCopies = false
+    }
+
+    /// The reason why this node does not serve its keys, if it does not.
+    var reasonNotReady: String?
+    /// The cluster's figures; nil on a standalone node.
+    var cluster: ClusterMetrics?
+    var nodes: [Node] = []
+    /// The shares of the keys that the members own.
+    var shares: [Double] = []
+    /// The hot keys, the most requested first; nil if detection is off.
+    var hotKeys: [HotKey]?
+}
+
+extension StatusFacts {
+    /// The question whose report has all that is needed.
+    static var question: HotKeyQuestion { HotKeyQuestion() }
+    /// The seconds in which a promoted key gets its copies.
+    private static let copyingSeconds: Int64 = 3
+
+    /// Combines the node's state with the nodes' reports; without those, only its own load is
+    /// known.
+    init(_ shared: NodeShared, _ report: HotKeyReport?) {
+        reasonNotReady = shared.reasonNotReady
+        cluster = shared.cluster?.metrics.withLock { $0 }
+        let (own, table) = (
+            shared.cluster?.member.id, shared.cluster?.table.withLock { $0 }?.gate.table
+        )
+        var loads = (report?.nodes ?? []).map { (id: $0.id, load: $0.load) }
+        var ownLoad = loads.first { $0.id == own }?.load ?? CoherenceMessage.Load()
+        ownLoad.addTotals(of: shared)
+        loads = [(own, ownLoad)] + loads.filter { $0.id != own }
+        shares = table?.shares.map(\.share) ?? []
+        nodes = loads.map { id, load in
+            guard let table, let index = id.flatMap(table.topology.memberIndex) else {
+                let name = id == own ? shared.cluster?.member.name : nil
+                return Node(name: name ?? shared.clientName(of: id), load: load)
+            }
+            let member = table.topology.members[index]
+            return Node(name: member.name, isNear: member.isNear, load: load)
+        }
+        let mayCopy = shared.hotKeys.mode == .on && shares.count { $0 > 0 } > 1
+        let promoted = shared.clock.reading.unixSeconds - Self.copyingSeconds
+        hotKeys = report?.rows.compactMap { row in
+            guard let facts = row.facts, facts.state.hasSuffix("hot") else { return nil }
+            return HotKey(
+                name: row.name, operations: row.rates.operations,
+                lacksCopies: mayCopy && facts.state == "hot" && facts.holders.isEmpty
+                    && facts.since < promoted)
+        }
+    }
+}

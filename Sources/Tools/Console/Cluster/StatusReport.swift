@@ -1,0 +1,43 @@
+// The screen of `kiln status`.
+
+/// A node's verdict on the cache, with a finding for each question.
+public struct StatusReport: Report {
+    private struct Answer: Decodable {
+        struct Check: Decodable {
+            let topic, level, finding, advice: String
+            let command: String?
+        }
+
+        let level, verdict: String
+        let checks: [Check]
+    }
+
+    /// The node's JSON reply.
+    public let json: JSONText
+    private let answer: Answer
+    private let options: String
+
+    /// Parses a node's answer; `options` are added to the commands that it advises.
+    public init(_ reply: [UInt8], from server: ServerAddress, options: String) throws(ConsoleError)
+    {
+        json = .written(reply)
+        answer = try Answer(json: reply, from: server)
+        self.options = options
+    }
+
+    /// The exit code for monitoring: 0 without a problem, 1 for a warning, 2 if keys are not
+    /// served.
+    public var exitCode: Int32 { answer.level == "ok" ? 0 : answer.level == "warning" ? 1 : 2 }
+
+    /// Returns the verdict, and then each finding with its advice.
+    public func table(styled: Bool) -> String {
+        let lines = answer.checks.flatMap { check -> [(name: String, value: String)] in
+            let mark = check.level == "ok" ? " " : "!"
+            let details = [check.advice, check.command.map { "$ \($0)\(options)" } ?? ""]
+            return [("\(mark) \(printable(check.topic))", printable(check.finding))]
+                + details.filter { !$0.isEmpty }.map { ("", printable($0)) }
+        }
+        let verdict = printable("\(answer.level.uppercased()): \(answer.verdict)")
+        return verdict + "\n\n" + aligned(lines, to: (lines.map(\.name.count).max() ?? 0) + 2)
+    }
+}
