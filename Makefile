@@ -62,7 +62,7 @@ setup:  ## install what the tests need: Debian packages and a Python environment
 install:  ## install the output of `make build`; PREFIX=/usr/local, SYSCONFDIR=/etc and DESTDIR= set the paths
 	scripts/install
 
-manuals:  ## write the manual pages to dist/man and the settings' tables to docs/configuration.md
+manuals:  ## write the manual pages to dist/man and the settings' tables to docs/reference/configuration.md
 	scripts/manuals
 	scripts/manuals --pages dist/man
 

@@ -50,9 +50,9 @@ let package = Package(
     name: "kiln",
     products: [
         .executable(name: "kiln", targets: ["kiln"]),
-        // A node for other packages' programs; docs/embedding.md.
+        // A node for other packages' programs; docs/reference/embedding.md.
         .library(name: "KilnNode", targets: ["KilnNode"]),
-        // Reads keys from a node's memory; docs/near-clients.md.
+        // Reads keys from a node's memory; docs/using/near-clients.md.
         .library(name: "KilnNear", targets: ["KilnNear"]),
     ],
     // Each dependency is limited to the minor version that Kiln was tested with, so that a fresh

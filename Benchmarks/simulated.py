@@ -94,9 +94,9 @@ def membership(simulate: Simulator, sizes: list[str]) -> list[str]:
 
 def clusters(simulate: Simulator, options: argparse.Namespace) -> list[Verdict]:
     blocks = [
-        """The figures come from [`kiln-simulate --measure`](../../docs/simulation.md#measuring), and a seed gives the
-        same result on any machine. Time is virtual, with ticks of 10 ms. Links take 100 to 600 us, and clocks drift by
-        up to 1 %.""",
+        """The figures come from [`kiln-simulate --measure`](../../docs/internals/simulation.md#measuring),
+        and a seed gives the same result on any machine. Time is virtual, with ticks of 10 ms. Links take 100 to
+        600 us, and clocks drift by up to 1 %.""",
         *elections(simulate, options.elections),
         *membership(simulate, options.members.split(",")),
     ]
@@ -115,9 +115,10 @@ def load(simulate: Simulator, options: argparse.Namespace) -> list[Verdict]:
         if (loads := [float(row[adaptive]) for row in rows if row[:2] == [str(nodes), "balanced"]])
     ]
     blocks = [
-        f"""[`kiln-simulate --measure-load`](../../docs/simulation.md#measuring) computes the load from the nodes' real
-        placement and copy rules, without running requests, so the machine does not matter. The load has a million keys
-        with a Zipf distribution and 50,000 requests a second per node, spread evenly over the nodes. Each cell is the
+        f"""[`kiln-simulate --measure-load`](../../docs/internals/simulation.md#measuring)
+        computes the load from the nodes' real placement and copy rules, without running requests, so the machine does not
+        matter. The load has a million keys with a Zipf distribution and 50,000 requests a second per node, spread
+        evenly over the nodes. Each cell is the
         busiest node's load divided by the mean, averaged over {options.rings} rings.""",
         """- **none:** only the owner serves a key. **fixed 3:** three nodes serve each hot key. **adaptive:** Kiln's
           policy decides, and copies the number of **hot keys** shown.

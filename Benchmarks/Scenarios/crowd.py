@@ -209,7 +209,7 @@ def main() -> None:
             each stays with one node (`sticky`), or picks a random one per request (`any`). {runs}""",
             text,
             """Most of the cost of forwarding is in the kernel's `send`. With few requests in flight on each link,
-            [batching](../../docs/requests.md#forwarding-under-load) can save little of it. Clients that hash keys to
+            [batching](../../docs/internals/requests.md#forwarding-under-load) can save little of it. Clients that hash keys to
             a list of the nodes [avoid forwarding](following.md).""",
         ], verdicts)
     else:

@@ -71,7 +71,7 @@ def crowd() -> Part:
         if mode["mode"] in ("leases", "waiting"):
             verdicts.append(at_most(f"{mode['mode']}: clients at the origin at once", mode["peak_origin_load"], 1))
     method = f"""{CLIENTS} clients read one key with a TTL of 2 s for 11 s. The origin takes 300 ms.
-        [bench.md](../../docs/bench.md#keys-that-expire) explains the four methods."""
+        [bench.md](../../docs/reference/bench.md#keys-that-expire) explains the four methods."""
     return Part([method, "\n".join(lines)], figures, verdicts)
 
 

@@ -297,7 +297,7 @@ def main():
         client runs alone for {options.seconds:g} s, then {TOGETHER} clients with one lock each run for as long.""",
         text,
         """On a machine that is short of CPU, etcd can be faster with a single client. Its leader replicates an entry
-        while it syncs it, whereas Kiln's [syncs first](../../docs/consensus.md#rules-of-the-log).""",
+        while it syncs it, whereas Kiln's [syncs first](../../docs/internals/consensus.md#rules-of-the-log).""",
     ], verdicts)
     conclude("locks", options, [dict(zip(names[:4], row)) for row in rows], verdicts)
 

@@ -23,7 +23,7 @@ def main() -> None:
         is_met = is_met and done.returncode == 0
     text = "\n".join(parts)
     print(text)
-    method = "Nodes and clients share the machine. [bench.md](../../docs/bench.md#near-nodes) has the method."
+    method = "Nodes and clients share the machine. [bench.md](../../docs/reference/bench.md#near-nodes) has the method."
     write_page(options, "Local reads and the cost to writes with near nodes", [method, *parts])
     finish("near_share", options, {}, is_met)
 

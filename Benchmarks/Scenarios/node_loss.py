@@ -378,7 +378,7 @@ def main() -> None:
         """Times are median / worst. "Lost keys" belonged to the killed node, and "kept keys" to the others.
         "Coordinator writes" is the time until a change to the cluster commits.""",
         text,
-        f"""Until the takeover, writes to lost keys [waited or were refused](../../docs/outages.md).
+        f"""Until the takeover, writes to lost keys [waited or were refused](../../docs/using/outages.md).
         Refusals: {told or 'none'}.""",
     ], verdicts)
     found = {role: [figures(kill) for kill in kills] for role, kills in killed.items()}

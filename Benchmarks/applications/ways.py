@@ -16,7 +16,7 @@ from blackbox.waiting import wait_until
 from .fleets import ADDRESSES, PORT, SIZE
 from .processes import accepts, start_process
 
-MANUAL = REPOSITORY / "docs/connecting.md"
+MANUAL = REPOSITORY / "docs/using/connecting.md"
 #: The `RestartSec` of a unit whose node opens its own socket.
 OWN_SOCKET_RESTART_SECONDS = 1.0
 

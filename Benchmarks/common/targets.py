@@ -62,7 +62,7 @@ def holds(figure, truth) -> Verdict:
 
 
 def of_deaths(victim, suspected, writable) -> list[Verdict]:
-    """Compares the worst of several deaths with the promises in docs/guarantees.md."""
+    """Compares the worst of several deaths with the promises in docs/using/guarantees.md."""
     return [
         at_most(f"{victim} killed: seconds until it is suspected", max(suspected), 0.5),
         at_most(f"{victim} killed: seconds until its keys are written again", max(writable), 3.0),

@@ -177,7 +177,7 @@ groups:
           summary: "Keys of {{ $labels.job }} can't move between its nodes"
           runbook: >-
             `kiln events` lists the aborted hand-offs with source and target. Either their link is failing or one of
-            them is restarting. Run `kiln rebalance pause` until that is fixed. See docs/rebalancing.md.
+            them is restarting. Run `kiln rebalance pause` until that is fixed. See docs/operating/rebalancing.md.
       - alert: KilnForeignDatagrams
         expr: rate(kiln_gossip_refused_total[5m]) > 0.2
         for: 5m

@@ -20,7 +20,7 @@ struct MigrationPlan: Report {
 
     var fitting: Int { keys - tooLarge - longBinaryKeys - withoutRoom }
 
-    /// Returns the memory that an item takes in Kiln, by the rule in docs/operators.md#sizing.
+    /// Returns the memory that an item takes in Kiln, by docs/operating/operators.md#sizing.
     static func footprint(of bytes: Int) -> Int {
         let factor = bytes <= 20_000 ? 1.05 : bytes <= 64_000 ? 1.35 : 2
         return Int(Double(bytes + 35) * factor)

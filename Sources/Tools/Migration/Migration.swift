@@ -1,4 +1,5 @@
-// `kiln migrate`. docs/migrating.md describes it for users; the rules are in MigrationRules.
+// `kiln migrate`. docs/getting-started/migrating.md describes it for users; the rules are in
+// MigrationRules.
 import Console
 import Glibc
 import MigrationRules

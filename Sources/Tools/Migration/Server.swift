@@ -13,12 +13,12 @@ final class Server {
     private static let keepAliveSeconds = 1.0
 
     static let tooOld =
-        "is older than memcached 1.6.9, so its keys cannot be listed: see docs/migrating.md for"
-        + " another way to move"
+        "is older than memcached 1.6.9, so its keys cannot be listed: see"
+        + " docs/getting-started/migrating.md for another way to move"
     static let lacksDumps =
         "has no `lru_crawler` command, so its keys cannot be listed. Proxies lack it, and so do"
-        + " ElastiCache 1.6.17 or later and ElastiCache Serverless: see docs/migrating.md for"
-        + " another way to move"
+        + " ElastiCache 1.6.17 or later and ElastiCache Serverless: see"
+        + " docs/getting-started/migrating.md for another way to move"
 
     let address: ServerAddress
     let side: Side
@@ -95,11 +95,11 @@ final class Server {
         }
         if settings.values["dump_enabled"] == "no" || settings.values["lru_crawler"] == "no" {
             return "has dumps disabled (-X, or no LRU crawler), so its keys cannot be listed:"
-                + " enable them, or see docs/migrating.md for a move without them"
+                + " enable them, or see docs/getting-started/migrating.md for a move without them"
         }
         guard settings.values["cas_enabled"] != "no" else {
             return "runs without CAS (-C), so changes to its items cannot be detected: see"
-                + " docs/migrating.md for another way to move"
+                + " docs/getting-started/migrating.md for another way to move"
         }
         return nil
     }

@@ -12,7 +12,7 @@ from blackbox.servers import REPOSITORY, Server
 from blackbox.waiting import wait_until
 from pages import api, get
 
-SCHEMA = json.loads((REPOSITORY / "docs/http-api.schema.json").read_text())
+SCHEMA = json.loads((REPOSITORY / "docs/reference/http-api.schema.json").read_text())
 PATHS = ["cluster", "members", "ring", "hotkeys", "why?key=some", "usage?prefix=some", "events", "locks", "history", "rebalance",
          "status"]
 

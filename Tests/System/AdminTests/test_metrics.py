@@ -131,7 +131,7 @@ def test_every_metric_is_in_the_guide(trio: Cluster) -> None:
     with Server("kiln", "-t", "1", "--usage-prefix", "user:") as node:
         bodies = [get(server, "/metrics")[2].decode() for server in (trio.nodes[0], node)]
     told = dict(re.findall(r"^# TYPE ((?:kiln|process)_\S+) (\S+)$", "".join(bodies), re.MULTILINE))
-    guide = (REPOSITORY / "docs/metrics.md").read_text()
+    guide = (REPOSITORY / "docs/reference/metrics.md").read_text()
     listed = dict(re.findall(r"^\| `(\w+)` \| (\w+) \|", guide, re.MULTILINE))
     # These are there once something was forwarded, and once a write has waited for a holder.
     waits = dict.fromkeys(("kiln_write_waits_total", "kiln_write_wait_seconds_total"), "counter")

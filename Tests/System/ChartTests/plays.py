@@ -78,7 +78,7 @@ def test_a_pod_is_deleted(release):
 
 
 def test_a_pod_is_killed(release):
-    """Writes to the dead node's keys fail until they have a new owner, as docs/outages.md describes."""
+    """Writes to the dead node's keys fail until they have a new owner, as docs/using/outages.md describes."""
     with play(release, "the leader's pod is killed and replaced", is_planned=False) as traffic:
         leader = release.ask("raft")["leader"]
         release.crash(leader)
@@ -117,7 +117,7 @@ def test_a_near_reader(release):
 
 
 def manual_example(mark):
-    blocks = re.findall(r"```yaml\n(.*?)```", (REPOSITORY / "docs/kubernetes.md").read_text(), re.DOTALL)
+    blocks = re.findall(r"```yaml\n(.*?)```", (REPOSITORY / "docs/operating/kubernetes.md").read_text(), re.DOTALL)
     return yaml.safe_load(next(block for block in blocks if mark in block))
 
 

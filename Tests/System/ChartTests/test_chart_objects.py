@@ -199,6 +199,7 @@ def test_the_chart_can_adopt_the_pods_and_volumes_of_the_previous_manifests(helm
 
 
 def test_the_manual_names_every_value():
-    manual = " ".join(re.findall(r"`[^`]+`", (REPOSITORY / "docs/kubernetes.md").read_text().replace("```", "")))
+    page = (REPOSITORY / "docs/operating/kubernetes.md").read_text()
+    manual = " ".join(re.findall(r"`[^`]+`", page.replace("```", "")))
     for name in yaml.safe_load((CHART / "values.yaml").read_text()):
         assert name in manual

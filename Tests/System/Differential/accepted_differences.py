@@ -5,7 +5,7 @@ test runs on both servers: an entry whose example shows no difference is stale a
 
 The reference is memcached 1.6.45, the live peer Debian's 1.6.18. Group ``older``: where the two
 differ, and Kiln does as 1.6.45. Group ``newer``: the other way round, what 1.6.45 no longer takes.
-Group ``kiln``: Kiln's own deviations, from docs/protocol-deviations.md.
+Group ``kiln``: Kiln's own deviations, from docs/reference/protocol-deviations.md.
 """
 
 from collections.abc import Callable

@@ -1,4 +1,4 @@
-"""The examples of docs/protocol-deviations.md, run on Kiln, and on the live peer where that is the reference."""
+"""The examples of docs/reference/protocol-deviations.md, run on Kiln, and on the live peer where that is the reference."""
 
 import re
 import time
@@ -12,7 +12,7 @@ from blackbox.servers import REPOSITORY, Server, kind_under_test
 from blackbox.wire import Connection, ServerClosed
 from runner import Runner
 
-PAGE = REPOSITORY / "docs/protocol-deviations.md"
+PAGE = REPOSITORY / "docs/reference/protocol-deviations.md"
 CODE = re.compile(r"`([^`]+)`")
 
 

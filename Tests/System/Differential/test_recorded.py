@@ -18,7 +18,7 @@ LEFT_BEHIND = {b"md n1\t k Lx O0\r\n"}
 UNDECODED = b"CLIENT_ERROR error decoding key\r\n"
 OPAQUE = b"CLIENT_ERROR opaque token too long\r\n"
 
-#: Every way in which an answer may differ: the row of docs/protocol-deviations.md that has it, and how it is known.
+#: Every way in which an answer may differ: the row of docs/reference/protocol-deviations.md that has it, and how it is known.
 DIFFERENCES: dict[str, Callable[[Recorded, Answer], bool]] = {
     "spaces before the first word": lambda recorded, answer: recorded.line.startswith(b" "),
     "an invalid key in a read": lambda recorded, answer: recorded.reply == answer.reply + b"\r\n",

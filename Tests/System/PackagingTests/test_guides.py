@@ -25,7 +25,7 @@ with socket.create_connection(("127.0.0.1", port), 20) as connection:
     connection.sendall(b"set a 0 0 1\\r\\nx\\r\\n")
     assert connection.recv(100) == b"STORED\\r\\n"
 """
-    program = re.sub(r"(?m)^# \.\.\. any memcached client.*\n", lambda _: client, example("embedding.md", "python"))
+    program = re.sub(r"(?m)^# \.\.\. any memcached client.*\n", lambda _: client, example("reference/embedding.md", "python"))
     assert client in program
     environment = {**os.environ, "KILN": str(kiln_binary())}
     done = subprocess.run([sys.executable, "-c", program], env=environment, capture_output=True, text=True, timeout=30)
@@ -34,14 +34,14 @@ with socket.create_connection(("127.0.0.1", port), 20) as connection:
 
 def test_the_example_of_a_file_of_settings_is_good(tmp_path: Path) -> None:
     file = tmp_path / "kiln.conf"
-    file.write_text(on_this_machine(example("configuration.md", ""), tmp_path))
+    file.write_text(on_this_machine(example("reference/configuration.md", ""), tmp_path))
     done = subprocess.run([kiln_binary(), "config", "check", file], capture_output=True, text=True, timeout=20)
     assert done.returncode == 0, done.stderr
     assert ": 5 settings, all valid" in done.stdout
 
 
-FOLDERS = ["", "docs", "Benchmarks", "Benchmarks/Results"]
-PAGES = [page for folder in FOLDERS for page in sorted((REPOSITORY / folder).glob("*.md"))]
+FOLDERS = ["", "docs/**", "Benchmarks", "Benchmarks/Results"]
+PAGES = [page for folder in FOLDERS for page in sorted(REPOSITORY.glob(str(Path(folder, "*.md"))))]
 
 
 def prose(page: Path) -> str:
@@ -76,7 +76,7 @@ def test_pages_that_other_files_mention_exist() -> None:
         (str(file.relative_to(REPOSITORY)), name, anchor)
         for file in files
         if file.is_file() and file != invented and "__pycache__" not in file.parts
-        for name, anchor in re.findall(r"\b(docs/[\w-]+\.md)(?:#([\w-]+))?", file.read_text(errors="replace"))
+        for name, anchor in re.findall(r"\b(docs/[\w/-]+\.md)(?:#([\w-]+))?", file.read_text(errors="replace"))
     }
     assert {file.partition("/")[0] for file, _, _ in mentions} >= {"README.md", "Sources", "docker"}
     broken = [
@@ -88,8 +88,9 @@ def test_pages_that_other_files_mention_exist() -> None:
 
 
 def test_the_index_lists_every_page() -> None:
-    listed = set(re.findall(r"\]\(([\w-]+\.md)\)", (REPOSITORY / "docs/README.md").read_text()))
-    assert {page.name for page in (REPOSITORY / "docs").glob("*.md")} - listed == {"README.md"}
+    listed = set(re.findall(r"\]\(([\w/-]+\.md)\)", (REPOSITORY / "docs/README.md").read_text()))
+    pages = {str(page.relative_to(REPOSITORY / "docs")) for page in REPOSITORY.glob("docs/**/*.md")}
+    assert pages - listed == {"README.md"}
 
 
 def test_the_map_names_files_that_exist() -> None:

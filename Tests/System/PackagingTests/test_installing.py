@@ -45,7 +45,7 @@ def test_a_script_can_stand_for_the_executable(tmp_path: Path) -> None:
 
 def test_programs_in_c_can_use_the_library(prefix: Path, tmp_path: Path) -> None:
     """The guide's example, built as pkg-config says, where there is no node."""
-    guide = (REPOSITORY / "docs/near-clients.md").read_text()
+    guide = (REPOSITORY / "docs/using/near-clients.md").read_text()
     source, program = tmp_path / "read.c", tmp_path / "read"
     source.write_text(re.search(r"```c\n(.*?)```", guide, re.DOTALL)[1])
     said = subprocess.run(
@@ -82,7 +82,7 @@ def names(option: str, text: str) -> bool:
 
 
 def test_every_option_is_in_its_manual_page_in_the_help_and_in_the_reference(prefix: Path) -> None:
-    reference = (REPOSITORY / "docs/configuration.md").read_text()
+    reference = (REPOSITORY / "docs/reference/configuration.md").read_text()
     pages: dict[str, str] = {}
     helps: dict[str, str] = {}
     everything = options()
@@ -101,7 +101,7 @@ def test_every_option_is_in_its_manual_page_in_the_help_and_in_the_reference(pre
         assert names(option, helps[command]), f"{option} is not in {command} --help"
         if command == "kiln serve" and option not in NOT_SETTINGS:
             cell = f"| `{option.removeprefix('--')}` |" if option.startswith("--") else f"| `{option}` |"
-            assert cell in reference, f"{option} is not in docs/configuration.md: run scripts/manuals"
+            assert cell in reference, f"{option} is not in docs/reference/configuration.md: run scripts/manuals"
 
 
 def test_the_reference_is_what_the_parser_says() -> None:

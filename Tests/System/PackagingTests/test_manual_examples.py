@@ -45,7 +45,7 @@ def test_the_readme_and_the_pages_for_users(tmp_path: Path) -> None:
     report = tmp_path / "report.sh"
     report.write_text('#!/bin/sh\necho "holding $KILN_LOCK with token $KILN_FENCING_TOKEN"\n')
     report.chmod(0o755)
-    pages = [block for name in ("hot-keys", "locks", "prefixes") for block in blocks(f"docs/{name}.md")]
+    pages = [block for name in ("hot-keys", "locks", "prefixes") for block in blocks(f"docs/using/{name}.md")]
     output = run(tmp_path, cluster, READY, commands, shlex.join([sys.executable, "-c", client]), *pages)
     assert re.search(r"(?m)^greeting .* hello$", output), output
     assert "b'hello'" in output
@@ -53,7 +53,7 @@ def test_the_readme_and_the_pages_for_users(tmp_path: Path) -> None:
 
 
 def test_getting_started(tmp_path: Path) -> None:
-    cluster, *steps, failure = blocks("docs/getting-started.md")
+    cluster, *steps, failure = blocks("docs/getting-started/tutorial.md")
     assert "sleep 5\n" in failure
     failure = failure.replace("sleep 5\n", "until kiln members | grep -qE 'dead +no'; do sleep 0.1; done\n")
     # A new owner starts to serve a moment after the member list shows the change.

@@ -34,7 +34,7 @@ REFERENCE = """
     ssl_session_cache=no ssl_kernel_tls=no ssl_min_version=tlsv1.2 num_napi_ids=0 memory_file=(null)
     client_flags_size=4
 """
-#: Settings of both whose defaults differ: see docs/protocol-deviations.md.
+#: Settings of both whose defaults differ: see docs/reference/protocol-deviations.md.
 OWN = {
     "inter": "the image says that a node listens to all addresses",
     "num_threads": "as many as the machine has cores, at most 4",

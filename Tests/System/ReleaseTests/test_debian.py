@@ -89,7 +89,7 @@ def test_the_readmes_first_screen_works_as_written(debian: Debian, tmp_path: Pat
     environment = {name: value for name, value in os.environ.items() if not name.startswith("KILN_")}
     rows = re.findall(r"(?m)^\| `(.*?)` \|", first_screen())
     assert rows == ["make demo", "make test"]
-    guide = (REPOSITORY / "docs/getting-started.md").read_text()
+    guide = (REPOSITORY / "docs/getting-started/tutorial.md").read_text()
     installing = re.findall(r"```\n(.*?)```", guide, re.DOTALL)[0].splitlines()
     assert [line.split()[0] for line in installing] == ["make", "apt"]
     for row in [rows[0], *installing]:

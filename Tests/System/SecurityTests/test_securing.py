@@ -1,4 +1,4 @@
-"""The way from no protection to the cluster key, logins and TLS, as docs/securing.md describes it."""
+"""The way from no protection to the cluster key, logins and TLS, as docs/operating/securing.md describes it."""
 
 import re
 import signal
@@ -26,7 +26,7 @@ def lines(tmp_path, users, identity):
     """The settings of the page's first step, with this test's files."""
     write(tmp_path / "cluster.key", "07" * 32)
     files = {"cluster.key": tmp_path / "cluster.key", "users": users, "node.pem": identity[0], "node.key": identity[1]}
-    block = re.findall(r"```\n(.*?)```", (REPOSITORY / "docs/securing.md").read_text(), re.DOTALL)[0]
+    block = re.findall(r"```\n(.*?)```", (REPOSITORY / "docs/operating/securing.md").read_text(), re.DOTALL)[0]
     return re.sub(r"/etc/kiln/(\S+)", lambda name: str(files[name[1]]), block).splitlines(keepends=True)
 
 

@@ -1,4 +1,4 @@
-"""The commands of docs/security.md are run as they stand, in a network of their own for their fixed ports."""
+"""The commands of docs/operating/security.md are run as they stand, in a network of their own for their fixed ports."""
 
 import os
 import re
@@ -18,7 +18,7 @@ LOOPBACK_UP = (
 
 @pytest.mark.parametrize("block", [0, 1, 2])
 def test_the_commands_work(tmp_path: Path, block: int) -> None:
-    text = (REPOSITORY / "docs/security.md").read_text()
+    text = (REPOSITORY / "docs/operating/security.md").read_text()
     script = re.findall(r"```\n(.*?)```", text, re.DOTALL)[block]
     served = re.findall(r"(?m)^kiln serve .*$", script)
     assert len(served) == 1

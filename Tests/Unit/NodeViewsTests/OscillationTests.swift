@@ -98,7 +98,7 @@ private struct Crowd {
 }
 
 @Suite struct OscillationTests {
-    /// The bounds that docs/limits.md states.
+    /// The bounds that docs/reference/limits.md states.
     private static let (changesPerMinute, beginningsAndEndsPerMinute) = (5, 6)
     private static let subWindowsPerSecond = 4
 

@@ -55,7 +55,7 @@ func tableAgreesWithAWalk(seed: UInt64) throws {
     }
 }
 
-@Test("the example of docs/placement.md")
+@Test("the example of docs/internals/placement.md")
 func exampleOfTheGuide() throws {
     let settings = RingSettings(virtualNodes: 2)
     let founded = try Topology(founding: members(["a", "b", "c"]), ring: settings)

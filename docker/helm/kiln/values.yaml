@@ -1,4 +1,4 @@
-# docs/kubernetes.md explains these values.
+# docs/operating/kubernetes.md explains these values.
 
 # Built with `docker build -f docker/Dockerfile`.
 image: kiln:latest

@@ -1,6 +1,6 @@
 // The layout of the memory that a node shares with local programs, and the atomic operations that the writer and the
-// readers use. These make no system calls and keep no state, so pure modules may use them. docs/near.md explains the
-// parts. All numbers are little-endian, and all offsets are multiples of 8.
+// readers use. These make no system calls and keep no state, so pure modules may use them.
+// docs/internals/near.md explains the parts. All numbers are little-endian, and all offsets are multiples of 8.
 #ifndef KILN_NEAR_LAYOUT_H
 #define KILN_NEAR_LAYOUT_H
 

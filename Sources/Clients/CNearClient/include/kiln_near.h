@@ -1,6 +1,6 @@
 // Reads keys from the memory that a Kiln node on this machine shares. A read takes about 100 ns and never returns a
 // value older than the last acknowledged write. For writes, and for keys that are not in that memory, use any memcached
-// client on the same socket. Link with -lkilnnear; docs/near-clients.md has an example.
+// client on the same socket. Link with -lkilnnear; docs/using/near-clients.md has an example.
 #ifndef KILN_NEAR_H
 #define KILN_NEAR_H
 

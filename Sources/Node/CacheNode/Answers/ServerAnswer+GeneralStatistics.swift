@@ -1,5 +1,5 @@
-// `stats`: memcached's statistics in memcached's order, then Kiln's own. docs/stats.md defines each
-// one and lists those that Kiln omits.
+// `stats`: memcached's statistics in memcached's order, then Kiln's own. docs/reference/stats.md
+// defines each one and lists those that Kiln omits.
 internal import CLinux
 internal import DataPlane
 internal import Glibc

@@ -1,4 +1,4 @@
-// Restarts a node in place; docs/restart-internals.md describes the steps.
+// Restarts a node in place; docs/internals/restart-internals.md describes the steps.
 internal import CLinux
 internal import Glibc
 internal import Handover

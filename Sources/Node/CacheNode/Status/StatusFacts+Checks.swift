@@ -150,7 +150,7 @@ extension StatusFacts {
 
     /// Says whether strangers can read or change items.
     var security: [StatusCheck] {
-        let advice = "docs/securing.md has the steps for a running cluster."
+        let advice = "docs/operating/securing.md has the steps for a running cluster."
         let checks =
             warn(
                 of: .noLogin, "Clients need no login on",
