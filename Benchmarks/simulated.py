@@ -116,10 +116,10 @@ def load(simulate: Simulator, options: argparse.Namespace) -> list[Verdict]:
     ]
     blocks = [
         f"""[`kiln-simulate --measure-load`](../../docs/internals/simulation.md#measuring)
-        computes the load from the nodes' real placement and copy rules, without running requests, so the machine does not
-        matter. The load has a million keys with a Zipf distribution and 50,000 requests a second per node, spread
-        evenly over the nodes. Each cell is the
-        busiest node's load divided by the mean, averaged over {options.rings} rings.""",
+        computes the load from the nodes' real placement and copy rules, without running requests, so the machine
+        does not matter. The load has a million keys with a Zipf distribution and 50,000 requests a second per node,
+        spread evenly over the nodes. Each cell is the busiest node's load divided by the mean, averaged
+        over {options.rings} rings.""",
         """- **none:** only the owner serves a key. **fixed 3:** three nodes serve each hot key. **adaptive:** Kiln's
           policy decides, and copies the number of **hot keys** shown.
         - **balanced** ring: overrides keep each node's share within 5 % of the mean. **plain** ring: 160 points per

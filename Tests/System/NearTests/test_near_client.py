@@ -175,7 +175,7 @@ def test_without_a_node_other_servers_answer(
 
     path = tmp_path / "near.sock"
     alone, client = Client(str(path)), Client(str(path), [("127.0.0.1", 1), clean_server.address], timeout=10)
-    with pytest.raises(FileNotFoundError):
+    with pytest.raises(FileNotFoundError, match=r"KILN_NEAR: '/"):
         alone.get("k")
     assert Client(str(path), ignore_exc=True).get("k", "d") == "d"
     assert client.set("k", b"1") and client.get("k") == b"1" and not client.is_near

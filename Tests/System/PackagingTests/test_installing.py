@@ -59,6 +59,15 @@ def test_programs_in_c_can_use_the_library(prefix: Path, tmp_path: Path) -> None
     assert done.returncode == 0 and "ask the node" in done.stdout, done
 
 
+def test_the_manual_the_alerts_and_the_dashboard_are_installed(prefix: Path) -> None:
+    pages = [str(page.relative_to(REPOSITORY)) for page in REPOSITORY.glob("docs/*/*")]
+    copies = {f"share/doc/kiln/{page}": page for page in ["README.md", "docs/README.md", *pages]}
+    copies |= {f"share/kiln/{name}": f"docker/{name}" for name in ("prometheus/kiln.rules.yml", "grafana/kiln.json")}
+    for installed, source in copies.items():
+        assert (prefix / installed).read_bytes() == (REPOSITORY / source).read_bytes(), installed
+    assert "(values: table, json)" in (prefix / "share/man/man1/kiln-restart.1").read_text().replace("\n", " ")
+
+
 def options() -> list[tuple[str, str]]:
     """Every option of every command: the command's words, the option as it is typed."""
 

@@ -31,6 +31,9 @@ class Connection(base.Client):
         self.connect_timeout = _shorter(configured, limit)
         try:
             self._connect()
+        except FileNotFoundError as error:
+            advice = "no near node has this socket: start one, or name its socket in KILN_NEAR"
+            raise FileNotFoundError(error.errno, advice, self.server) from None
         finally:
             self.connect_timeout = configured
         self.limit_timeout(limit)
