@@ -285,7 +285,7 @@ let package = Package(
             ["ToolClient", "LoadGenerator", "Placement", "Primitives", "TextFiles"]),
         tests("ConsoleTests", ["Console", "LoadGenerator", "ToolClient"]),
         tests("MigrationRulesTests", ["MigrationRules", "Primitives"]),
-        tests("MigrationTests", ["Migration", "ToolClient"]),
+        tests("MigrationTests", ["Console", "Migration", "MigrationRules", "ToolClient"]),
         // Compares what we write with the schemas in proto.
         .target(name: "SchemaChecks", path: "Tests/Support/SchemaChecks", swiftSettings: strict),
         // Clients that hash their keys, and a model of a cluster that learns from them.

@@ -209,7 +209,10 @@ public struct NodeConfiguration: Equatable, Sendable {
         try hotKeyRules.validate()
         try check("--fill-limit", fillLimit, in: 0...Int(Int32.max))
         try fillRules.validate()
-        try check("--usage-prefix", usagePrefixes.count, in: 0...UsagePrefix.limit)
+        guard usagePrefixes.count <= UsagePrefix.limit else {
+            throw .givenTooOften(
+                option: "--usage-prefix", count: usagePrefixes.count, limit: UsagePrefix.limit)
+        }
         if let cluster {
             try cluster.validate()
             try check(

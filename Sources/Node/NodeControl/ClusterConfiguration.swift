@@ -29,8 +29,8 @@ public struct ClusterConfiguration: Equatable, Sendable {
     public var zone = ""
     /// Key placement, used only when founding a cluster (`--placement`, `--range-splits`).
     public var ring = RingSettings(answersSoftly: true, followMode: .on)
-    /// True if `--outage-answers` was given, so that a cluster with another setting is reported.
-    public var choosesOutageAnswers = false
+    /// The options for a new cluster that were given, to report a cluster with other settings.
+    public var foundingOptions: [FoundingOption] = []
     /// The option that chose `ring.afterOutage`, if any, to report a cluster with another setting.
     public var afterOutageOption: String?
     /// The number of Raft voters (`--voters`); 0 chooses it by cluster size.

@@ -98,6 +98,7 @@ package final class ClusterStart {
         cluster.keyring.mayAdmitKeyless = sockets.mayBeKeyless
         if predecessor != nil { cluster.restart.succeed() }
         cluster.restart.bequeath(handover?.deletes ?? [])
+        cluster.restart.events.withLock { $0 = handover?.events ?? [] }
         self.sockets = sockets
         let start = Self.start(told)
         try Self.check(member, start, identity)

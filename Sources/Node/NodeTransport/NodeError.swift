@@ -73,6 +73,8 @@ public enum NodeError: Error, Equatable, Sendable {
     case nameTaken(name: String, address: String)
     /// `--hot-keys-policy` was given too often.
     case tooManyHotKeyRules(count: Int, limit: Int)
+    /// Another option that may be repeated was given too often.
+    case givenTooOften(option: String, count: Int, limit: Int)
     /// `--hot-keys-policy` was given twice for one prefix.
     case twoHotKeyRules(prefix: String)
     /// TLS cannot be set up.
@@ -215,6 +217,8 @@ extension NodeError: CustomStringConvertible {
         case .tooManyHotKeyRules(let count, let limit):
             "--hot-keys-policy is given \(count) times, but the limit is \(limit): use shorter"
                 + " prefixes to cover more keys with one rule"
+        case .givenTooOften(let option, let count, let limit):
+            "\(option) is given \(count) times, but the limit is \(limit): use shorter prefixes"
         case .twoHotKeyRules(let prefix):
             "--hot-keys-policy is given twice for the prefix \"\(prefix)\": remove one of them"
         case .tls(let error): "\(error)"

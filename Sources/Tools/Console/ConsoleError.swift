@@ -9,6 +9,8 @@ public enum ConsoleError: Error, Equatable, Sendable {
     case malformedServer(String)
     /// A key is empty, longer than 250 bytes, or holds a space or control byte.
     case malformedKey(String)
+    /// A binary key is too long for the meta commands, which take it in base64.
+    case binaryKeyTooLong(String)
     /// An admin command's argument is empty, too long, or contains a space or a control byte.
     case malformedWord(String)
     /// The server's name cannot be resolved; `reason` is the resolver's error message.
@@ -31,6 +33,8 @@ public enum ConsoleError: Error, Equatable, Sendable {
     case unexpectedReply(server: String, reply: String)
     /// A value from standard input is longer than any server accepts.
     case valueTooLong(limitBytes: Int)
+    /// A value from standard input is longer than this server's `-I`.
+    case valueTooLarge(server: String, limitBytes: Int)
     /// A drain stopped although the node still owns keys.
     case drainHalted(node: String, DrainHalt)
     /// A command would lose items, and was not forced; `reason` says which.
@@ -43,6 +47,8 @@ public enum ConsoleError: Error, Equatable, Sendable {
     case cannotWrite(file: String, reason: String)
     /// Standard input or output failed; `reason` is the system's error message.
     case streamFailed(name: String, reason: String)
+    /// Another error whose cause has been found; `text` replaces its description.
+    indirect case explained(ConsoleError, text: String)
 
     /// The reason why a drain stopped.
     public enum DrainHalt: Equatable, Sendable {
@@ -58,12 +64,14 @@ public enum ConsoleError: Error, Equatable, Sendable {
     public var exitCode: Int32 {
         switch self {
         case .malformedServer, .malformedKey, .malformedWord, .valueTooLong, .unreadableReport: 64
+        case .binaryKeyTooLong: 64
+        case .explained(let error, _): error.exitCode
         case .unknownHost, .cannotConnect, .loginRefused: 69
         case .noCredentials: 78
         case .timedOut, .connectionLost: 75
         case .refused(_, let reply) where reply.hasSuffix("no leader"): 75
         case .drainHalted(_, .paused): 75
-        case .restartFailed, .wouldLoseItems: 1
+        case .restartFailed, .wouldLoseItems, .valueTooLarge: 1
         case .drainHalted, .refused, .notKiln, .unexpectedReply, .streamFailed, .cannotWrite: 1
         }
     }
@@ -75,12 +83,19 @@ extension ConsoleError: CustomStringConvertible {
     /// A message for the user that describes the error and how to fix it.
     public var description: String {
         switch self {
+        case .explained(_, let text): text
+        case .malformedServer(let text) where text.contains(","):
+            "\(printable(text)) is not a server: give one address, because any node of a cluster"
+                + " serves any key"
         case .malformedServer(let text):
             "\(printable(text)) is not a server: give HOST:PORT, [IPV6]:PORT or the path of a"
                 + " unix socket"
         case .malformedKey(let key):
             "\(printable(key)) is not a key: a key has 1 through 250 bytes, none of them a space"
                 + " or a control character"
+        case .binaryKeyTooLong(let key):
+            "\(printable(key)) cannot be sent: a binary key has at most"
+                + " \(CommandKey.binaryLimitBytes) bytes in the meta commands"
         case .malformedWord(let word):
             "\(printable(word)) cannot be sent to a node: an argument must have 1 through 750"
                 + " bytes, with no spaces or control characters"
@@ -108,12 +123,15 @@ extension ConsoleError: CustomStringConvertible {
             "\(printable(server)) refused: NOT_STORED; the key's owner is unreachable, so try again"
                 + " in a few seconds"
         case .refused(let server, let reply):
-            "\(printable(server)) refused: \(printable(reply))"
+            "\(printable(server)) \(Self.refusal(reply))"
         case .unexpectedReply(let server, let reply):
             "\(printable(server)) does not speak the memcached text protocol; it said:"
                 + " \(printable(reply))"
         case .valueTooLong(let limit):
             "the value is longer than \(limit) bytes, which no server accepts: split it up"
+        case .valueTooLarge(let server, let limit):
+            "the value is too large for \(printable(server)), whose items have at most \(limit)"
+                + " bytes: split it up, or raise the server's -I"
         case .drainHalted(let node, .gone):
             "\(printable(node)) is no longer a member: items that it had not handed off are lost"
         case .drainHalted(let node, .cancelled):
@@ -132,5 +150,22 @@ extension ConsoleError: CustomStringConvertible {
         case .streamFailed(let name, let reason):
             "\(name) failed (\(reason))"
         }
+    }
+
+    /// Rewords an error reply for people; the replies themselves keep their text for programs.
+    private static func refusal(_ reply: String) -> String {
+        let prefix = ["CLIENT_ERROR kiln: ", "SERVER_ERROR kiln: "].first(where: reply.hasPrefix)
+        let reason = reply.dropFirst(prefix?.count ?? 0)
+        if reason.hasPrefix("unknown verb") {
+            return "runs an older release, which does not have this command: upgrade it first"
+        }
+        if reason.hasPrefix("this node is alone") {
+            return "is a standalone node, and this command needs a cluster; a node joins one with"
+                + " --join, or founds one with --data-dir"
+        }
+        if reason.hasPrefix("that member is alive") {
+            return "refused: that member is alive; to remove it, run `kiln leave` on its machine"
+        }
+        return "refused: \(printable(String(reason)))"
     }
 }

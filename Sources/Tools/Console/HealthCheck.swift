@@ -4,6 +4,8 @@ import ToolClient
 /// Checks a node's health without logging in.
 public enum HealthCheck {
     private static let timeoutMilliseconds = 3_000
+    /// The most header lines that are read; a node sends about ten.
+    private static let headerLimit = 100
 
     /// Checks whether a node's event loops respond.
     ///
@@ -12,8 +14,29 @@ public enum HealthCheck {
     /// - Throws: ``ConsoleError`` if there is no answer in time.
     public static func isHealthy(_ pages: ServerAddress) throws(ConsoleError) -> Bool {
         var connection = try connect(to: pages)
-        let request = "GET /healthz HTTP/1.1\r\nHost: \(pages)\r\nConnection: close\r\n\r\n"
-        try connection.send(request)
+        return try succeeds("/healthz", pages, &connection)
+    }
+
+    /// Checks whether a node serves its keys.
+    ///
+    /// - Parameter pages: The address of its admin pages.
+    /// - Returns: The reason that `/readyz` gives for a failure; nil if the node is ready.
+    /// - Throws: ``ConsoleError`` if there is no answer in time.
+    public static func reasonNotReady(_ pages: ServerAddress) throws(ConsoleError) -> String? {
+        var connection = try connect(to: pages)
+        if try succeeds("/readyz", pages, &connection) { return nil }
+        for _ in 0..<headerLimit {
+            if try connection.readLine().isEmpty { return try connection.readLine() }
+        }
+        throw .unexpectedReply(server: pages.description, reply: "too many headers")
+    }
+
+    /// Requests a page, reads the status line, and returns true if the status is 200.
+    private static func succeeds(
+        _ path: String, _ pages: ServerAddress,
+        _ connection: inout BlockingConnection<ConsoleError>
+    ) throws(ConsoleError) -> Bool {
+        try connection.send("GET \(path) HTTP/1.1\r\nHost: \(pages)\r\nConnection: close\r\n\r\n")
         return try connection.readLine().split(separator: " ").dropFirst().first == "200"
     }
 

@@ -109,16 +109,6 @@ public struct MemcachedClient: ~Copyable {
         }
     }
 
-    /// Returns the seconds until an item expires; nil if it never does, or the server cannot say.
-    public mutating func secondsLeft(of key: String) throws(ConsoleError) -> Int? {
-        try Self.check(key)
-        try send(line: "mg \(key) t u")
-        let flag = try connection.readLine().split(separator: " ").dropFirst().first {
-            $0.first == "t"
-        }
-        return flag.flatMap { Int($0.dropFirst()) }.flatMap { $0 < 0 ? nil : $0 }
-    }
-
     /// Deletes all items.
     public mutating func flushAll() throws(ConsoleError) {
         try send(line: "flush_all")

@@ -34,3 +34,10 @@ public func printable(_ bytes: [UInt8]) -> String {
     }
     return result
 }
+
+/// Returns a key that a node has percent-encoded, in the form that `--encoded` takes back.
+///
+/// A node leaves backslashes as they are, and ``printable(_:)`` would double them.
+func listed(_ key: String) -> String {
+    key.split(separator: "\\", omittingEmptySubsequences: false).joined(separator: "%5C")
+}

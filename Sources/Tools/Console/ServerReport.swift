@@ -62,31 +62,37 @@ extension ServerReport {
     /// Creates the report of `kiln get`, with one entry per requested key.
     ///
     /// In JSON, `encoding` is `utf8`, or `base64` if the value is not valid UTF-8. For a miss, all
-    /// members except `key` and `found` are null.
+    /// members except `key` and `found` are null. A key without an entry in `times` has an unknown
+    /// TTL. The table has a column for the TTL only if it `isWide`.
     public init(
-        found: [(key: String, item: FetchedItem?)], secondsLeft: [String: Int] = [:],
-        on server: ServerAddress
+        found: [(key: String, item: FetchedItem?)], times: [String: TimeToLive] = [:],
+        isWide: Bool = false, on server: ServerAddress
     ) {
-        var rows = Table(["KEY", "FOUND", ">FLAGS", ">BYTES", ">TTL S", "VALUE"])
+        var rows = Table(
+            ["KEY", "FOUND", ">FLAGS", ">BYTES"] + (isWide ? [">TTL"] : []) + ["VALUE"])
         for (key, item) in found {
-            let facts = item.map {
-                [
-                    "yes", "\($0.flags)", "\($0.value.count)",
-                    secondsLeft[key].map(String.init) ?? "-", printable($0.value),
-                ]
-            }
-            rows.append(printable: [printable(key)] + (facts ?? ["no", "-", "-", "-", "-"]))
+            let facts =
+                item.map { ["yes", "\($0.flags)", "\($0.value.count)"] } ?? ["no", "-", "-"]
+            let time = isWide ? [item == nil ? "-" : Self.text(times[key])] : []
+            let value = item.map { printable($0.value) } ?? "-"
+            rows.append(printable: [printable(key)] + facts + time + [value])
         }
-        self.init(
-            server: server, rows: rows,
-            members: [
-                ("items", .array(found.map { Self.element($0.key, $0.item, secondsLeft[$0.key]) }))
-            ])
+        let items = found.map { Self.element($0.key, $0.item, times[$0.key]) }
+        self.init(server: server, rows: rows, members: [("items", .array(items))])
     }
 
-    private static func element(_ key: String, _ item: FetchedItem?, _ secondsLeft: Int?)
+    private static func text(_ time: TimeToLive?) -> String {
+        switch time {
+        case .seconds(let seconds): "\(seconds)s"
+        case .unlimited: "never"
+        case nil: "unknown"
+        }
+    }
+
+    private static func element(_ key: String, _ item: FetchedItem?, _ time: TimeToLive?)
         -> JSONText
     {
+        let seconds: JSONText = if case .seconds(let left) = time { .integer(left) } else { .null }
         let text = item.flatMap { String(validating: $0.value, as: UTF8.self) }
         let encoded = item.map { JSONText.string(text ?? Data($0.value).base64EncodedString()) }
         return .object([
@@ -97,7 +103,8 @@ extension ServerReport {
             ("cas", item.map { .integer($0.cas) } ?? .null),
             ("encoding", item == nil ? .null : .string(text == nil ? "base64" : "utf8")),
             ("value", encoded ?? .null),
-            ("ttl_s", secondsLeft.map { .integer($0) } ?? .null),
+            ("ttl_s", seconds),
+            ("expires", time.map { .boolean($0 != .unlimited) } ?? .null),
         ])
     }
 }

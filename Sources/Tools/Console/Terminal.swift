@@ -32,16 +32,14 @@ public enum Terminal {
         throw .streamFailed(name: "standard output", reason: reason)
     }
 
-    /// Reads all of standard input, and throws if it exceeds `limit` bytes.
-    public static func readInput(limit: Int) throws(ConsoleError) -> [UInt8] {
-        var input: [UInt8] = []
+    /// Adds standard input to `input`, until it ends or `input` has more than `limit` bytes.
+    public static func readInput(into input: inout [UInt8], limit: Int) throws(ConsoleError) {
         var chunk = [UInt8](repeating: 0, count: 64 << 10)
-        while true {
+        while input.count <= limit {
             let count = read(STDIN_FILENO, &chunk, chunk.count)
-            if count == 0 { return input }
+            if count == 0 { return }
             if count > 0 {
                 input += chunk[..<count]
-                guard input.count <= limit else { throw .valueTooLong(limitBytes: limit) }
             } else if errno != EINTR {
                 throw .streamFailed(name: "standard input", reason: systemText(errno))
             }

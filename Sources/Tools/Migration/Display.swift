@@ -116,7 +116,7 @@ final class Display {
         }
     }
 
-    private func progress(_ status: MigrationStatus) -> String {
+    func progress(_ status: MigrationStatus) -> String {
         switch status.phase {
         case .listing: return "listing keys: \(status.listed)"
         case .copying:
@@ -131,9 +131,10 @@ final class Display {
             let use =
                 status.commandsPerSecond > 0
                 ? "\(status.commandsPerSecond)/s" : "idle \(Int(status.quietSeconds)) s"
-            return "lag \(decimal(status.lag * 1_000, places: 0)) ms, unlogged"
-                + " \(decimal(status.unloggedLag, places: 0)) s; \(status.source.name): \(use)"
-                + (status.clients.isEmpty ? "" : ", \(hosts(status))")
+            return "lag \(decimal(status.lag * 1_000, places: 0)) ms,"
+                + " \(decimal(status.unloggedLag, places: 0)) s for incr and touch;"
+                + " \(status.source.name): \(use)"
+                + (status.clients.isEmpty ? "" : ", still used by \(hosts(status))")
         case .verifying: return "verifying every key"
         case .safe: return "safe to stop (Ctrl-C)"
         case .starting, .done, .reconnecting, .stopped: return status.phase.rawValue

@@ -59,6 +59,9 @@ extension MigrationError: CustomStringConvertible {
         case .refused(let server, "CLIENT_ERROR unauthenticated"):
             "\(printable(server)) requires a login: give --user for Kiln, or --from-user for"
                 + " memcached"
+        case .refused(let server, "CLIENT_ERROR this user may not do that"):
+            "\(printable(server)) refused: this user may not do that; `kiln migrate` needs the"
+                + " rights read, write, delete and stats, and an account without a prefix"
         case .refused(let server, let reply):
             "\(printable(server)) refused: \(printable(reply))"
         case .unexpectedReply(let server, let reply):

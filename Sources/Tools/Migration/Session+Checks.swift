@@ -118,7 +118,9 @@ extension Session {
             stopCopying(withdraws: true)
             let cause =
                 clients.flushes > 0 ? "Kiln was flushed" : "Kiln's log may lack a client's write"
-            migration.display.note("copying has stopped: \(cause), so a copy could revive a key")
+            migration.display.note(
+                "copying has stopped: \(cause), so a copy could revive a key. The move is still"
+                    + " safe and needs no action; keys that were not copied will miss")
         }
         let evictions = nodes.reduce(0) { $0 + $1.statistics.sum("evictions") }
         if evictions > checks.evictions ?? evictions {

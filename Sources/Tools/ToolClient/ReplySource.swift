@@ -117,6 +117,14 @@ extension ReplySource where Self: ~Copyable {
         return item
     }
 
+    /// Reads the reply to an `mg` that asks for the value, or returns nil for a miss.
+    public func metaItem(_ key: String) throws(Failure) -> FetchedItem? {
+        let first = try line()
+        if first.equals("EN") { return nil }
+        guard let head = ValueHead(first), head.key == nil else { throw failure(first) }
+        return FetchedItem(key: key, flags: head.flags, cas: head.cas, value: try value(of: head))
+    }
+
     /// Reads the JSON with which a node answers a `kiln` verb.
     public func answer() throws(Failure) -> [UInt8] {
         guard let item = try item("kiln") else {

@@ -45,25 +45,42 @@ struct GetCommand: ParsableCommand {
     @Flag(help: "Print only the values, byte for byte.")
     var raw = false
 
+    @OptionGroup var width: WidthOption
+
     @OptionGroup var keyOptions: KeyOptions
 
     @OptionGroup var options: QueryOptions
 
     func run() throws {
-        let keys = try keys.map(keyOptions.textKey)
+        let keys = try keys.map(keyOptions.anyKey)
         var isComplete = true
-        try options.show { (client, server) throws(ConsoleError) in
-            var found: [(key: String, item: FetchedItem?)] = []
-            var secondsLeft: [String: Int] = [:]
+        try options.show { (client, server) throws(ConsoleError) -> ServerReport? in
+            var found: [(key: CommandKey, item: FetchedItem?)] = []
             for key in keys {
                 let item = try client.fetch(key)
-                if item != nil, !raw { secondsLeft[key] = try client.secondsLeft(of: key) }
                 if item == nil { isComplete = false }
                 if raw { try Terminal.write(item?.value ?? []) } else { found.append((key, item)) }
             }
-            return raw ? nil : ServerReport(found: found, secondsLeft: secondsLeft, on: server)
+            guard !raw else { return nil }
+            let showsTimes = width.isWide || options.output == .json
+            let hits = found.filter { $0.item != nil }.map(\.key)
+            return ServerReport(
+                found: found.map { ($0.key.name, $0.item) },
+                times: showsTimes ? Self.times(of: hits, &client) : [:], isWide: width.isWide,
+                on: server)
         }
         if !isComplete { throw ExitCode(1) }
+    }
+
+    /// Asks for the keys' TTLs; a failure only gets a note, because the values have been read.
+    private static func times(
+        of keys: [CommandKey], _ client: inout MemcachedClient
+    ) -> [String: TimeToLive] {
+        var times: [String: TimeToLive] = [:]
+        do throws(ConsoleError) {
+            for key in keys { times[key.name] = try client.timeToLive(of: key) }
+        } catch { printError("kiln: note: the TTL is unknown: \(error)") }
+        return times
     }
 }
 
@@ -96,9 +113,8 @@ struct SetCommand: ParsableCommand {
 
     func run() throws {
         let key = try keyOptions.textKey(key)
-        try reporting { () throws(ConsoleError) in
-            let address = try options.server.address(options.client)
-            let bytes = try valueBytes()
+        try options.server.reach(options.client) { address throws(ConsoleError) in
+            let bytes = try valueBytes(for: address)
             var client = try MemcachedClient(to: address)
             let end = Self.expiryTime(of: ttl, at: Int(time(nil)))
             try client.store(key, value: bytes, flags: flags, ttlSeconds: end)
@@ -122,9 +138,21 @@ struct SetCommand: ParsableCommand {
         return ttl > longest && ttl <= now ? now + ttl : ttl
     }
 
-    private func valueBytes() throws(ConsoleError) -> [UInt8] {
+    /// The size from which the server is asked for its limit before more input is read.
+    private static let usualLimitBytes = 1 << 20
+
+    private func valueBytes(for address: ServerAddress) throws(ConsoleError) -> [UInt8] {
         if let value { return Array(value.utf8) }
-        return try Terminal.readInput(limit: MemcachedClient.valueLimitBytes)
+        var input: [UInt8] = []
+        try Terminal.readInput(into: &input, limit: Self.usualLimitBytes)
+        guard input.count > Self.usualLimitBytes else { return input }
+        var client = try MemcachedClient(to: address)
+        let limit = try client.itemLimitBytes()
+        try Terminal.readInput(into: &input, limit: limit ?? MemcachedClient.valueLimitBytes)
+        if let limit, input.count > limit {
+            throw .valueTooLarge(server: address.description, limitBytes: limit)
+        }
+        return input
     }
 }
 
@@ -142,14 +170,14 @@ struct DeleteCommand: ParsableCommand {
     @OptionGroup var options: QueryOptions
 
     func run() throws {
-        let keys = try keys.map(keyOptions.textKey)
+        let keys = try keys.map(keyOptions.anyKey)
         var isComplete = true
         try options.show { (client, server) throws(ConsoleError) in
             var changes: [(key: String, status: String)] = []
             for key in keys {
                 let wasThere = try client.delete(key)
                 isComplete = isComplete && wasThere
-                changes.append((key, wasThere ? "deleted" : "not_found"))
+                changes.append((key.name, wasThere ? "deleted" : "not_found"))
             }
             return ServerReport(changes: changes, on: server)
         }

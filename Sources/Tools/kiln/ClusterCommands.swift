@@ -21,9 +21,17 @@ struct MembersCommand: ParsableCommand {
             are placed on the member.
             """)
 
+    @OptionGroup var width: WidthOption
+
     @OptionGroup var options: QueryOptions
 
-    func run() throws { try showCluster(.members, ["members"], options) }
+    func run() throws {
+        try options.show { (client, server) throws(ConsoleError) in
+            var report = try ClusterReport(.members, try client.ask(["members"]), server: server)
+            if width.isWide { report.widen() }
+            return report
+        }
+    }
 }
 
 /// `kiln ring`: shows the owners of all keys.
@@ -57,7 +65,10 @@ struct RingCommand: ParsableCommand {
         @OptionGroup var options: QueryOptions
 
         func run() throws {
-            try showCluster(.locations, ["ring", "locate"] + keys.map(keyOptions.word), options)
+            let keys = try keys.map(keyOptions.word)
+            try options.show { (client, server) throws(ConsoleError) in
+                try ClusterReport(.locations, try client.locate(keys), server: server)
+            }
         }
     }
 
@@ -147,11 +158,15 @@ struct LeaveCommand: ParsableCommand {
             right.
             """)
 
+    @Flag(help: "Only show what the node's stop would cost.")
+    var dryRun = false
+
     @OptionGroup var confirmation: ForceOption
 
     @OptionGroup var options: QueryOptions
 
     func run() throws {
+        if dryRun { return try showCluster(.stopPlan, ["leave", "plan"], options) }
         try options.show { (client, server) throws(ConsoleError) in
             try confirmation.confirmStop(of: nil, &client, server)
             return try ClusterReport(.leaving, try client.ask(["leave"]), server: server)

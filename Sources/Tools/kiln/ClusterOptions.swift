@@ -293,8 +293,21 @@ struct ClusterOptions: ParsableArguments {
                 placement ?? .xxh3, splits: try splits, servesStale: withoutQuorum == .serveStale,
                 answersSoftly: outageAnswers != .errors, followMode: follow ?? .on)
             cluster.ring.start(with: try positionFunction)
-            cluster.choosesOutageAnswers = outageAnswers != nil
+            cluster.foundingOptions = try foundingOptions
             return cluster
+        }
+    }
+
+    /// The given options that apply only to a new cluster.
+    private var foundingOptions: [FoundingOption] {
+        get throws {
+            let options: [FoundingOption?] = [
+                outageAnswers.map { .outageAnswers(areSoft: $0 != .errors) },
+                follow.map { .follow($0) }, placement.map { .placement($0) },
+                clientHash == nil ? nil : .clientHash(try positionFunction),
+                withoutQuorum.map { .withoutQuorum(servesStale: $0 == .serveStale) },
+            ]
+            return options.compactMap { $0 }
         }
     }
 

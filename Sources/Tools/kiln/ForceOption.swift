@@ -2,7 +2,7 @@ import ArgumentParser
 import Console
 import Glibc
 
-/// The option that lets `kiln leave` and `kiln drain` proceed although items would be lost.
+/// The option that lets `kiln leave`, `drain` and `restart` proceed although items would be lost.
 struct ForceOption: ParsableArguments {
     @Flag(help: "Proceed at a terminal even if items would be lost when the node stops.")
     var force = false
@@ -12,8 +12,13 @@ struct ForceOption: ParsableArguments {
         of node: String?, _ client: inout MemcachedClient, _ server: ServerAddress
     ) throws(ConsoleError) {
         guard let cost = try StopCost(of: node, asking: &client, at: server) else { return }
+        try confirm(cost.text)
+    }
+
+    /// Prints a warning about a loss of items, or throws it if a person has not confirmed that.
+    func confirm(_ warning: String) throws(ConsoleError) {
         let isAtTerminal = isatty(STDIN_FILENO) == 1 && isatty(STDOUT_FILENO) == 1
-        if isAtTerminal && !force { throw .wouldLoseItems(reason: cost.text) }
-        printError("kiln: warning: \(cost.text)")
+        if isAtTerminal && !force { throw .wouldLoseItems(reason: warning) }
+        printError("kiln: warning: \(warning)")
     }
 }

@@ -102,7 +102,8 @@ struct HotKeyListCommand: ParsableCommand {
 
     @Option(
         help: ArgumentHelp(
-            "Average over this period, such as 30s or 5m; at most 15m.", valueName: "time"))
+            "Average over this period, such as 30s or 5m; at most 15m.", valueName: "time"),
+        transform: HistoryTime.init)
     var history: HistoryTime?
 
     @Flag(help: "Refresh every second until interrupted.")
@@ -134,7 +135,7 @@ struct HotKeyListCommand: ParsableCommand {
         let request = try request()
         try options.show { (client, server) throws(ConsoleError) in
             while true {
-                let report = try ClusterReport(.hotKeys, try client.ask(request), server: server)
+                let report = try options.withNames(.hotKeys, request, &client, server)
                 guard watch else { return report }
                 try options.output.show(report)
                 if options.output == .table { try Terminal.write("\n") }
@@ -145,16 +146,17 @@ struct HotKeyListCommand: ParsableCommand {
 }
 
 /// A time span: `90s`, `5m` or a number of seconds.
-struct HistoryTime: ExpressibleByArgument {
+struct HistoryTime {
     /// Seconds, 1 through 900.
     let seconds: Int
 
-    init?(argument: String) {
+    init(argument: String) throws {
         let unit = argument.last.flatMap { ["s": 1, "m": 60][$0] }
         let digits = unit == nil ? argument[...] : argument.dropLast()
-        guard let number = Int(digits), (1...900).contains(number) else { return nil }
+        guard let number = Int(digits), (1...900 / (unit ?? 1)).contains(number) else {
+            throw ValidationError("give a time from 1s through 15m, which is all that nodes keep")
+        }
         seconds = number * (unit ?? 1)
-        guard seconds <= 900 else { return nil }
     }
 }
 
@@ -171,7 +173,24 @@ struct WhyCommand: ParsableCommand {
 
     @OptionGroup var options: QueryOptions
 
-    func run() throws { try showCluster(.why, ["why", keyOptions.word(key)], options) }
+    func run() throws {
+        let request = ["why", try keyOptions.word(key)]
+        try options.show { (client, server) throws(ConsoleError) in
+            try options.withNames(.why, request, &client, server)
+        }
+    }
+}
+
+extension QueryOptions {
+    /// Asks for a report that has the addresses of nodes, which its table shows as their names.
+    fileprivate func withNames(
+        _ kind: ClusterReport.Kind, _ request: [String], _ client: inout MemcachedClient,
+        _ server: ServerAddress
+    ) throws(ConsoleError) -> ClusterReport {
+        var report = try ClusterReport(kind, try client.ask(request), server: server)
+        if output == .table { report.use(try MemberNames(asking: &client, at: server)) }
+        return report
+    }
 }
 
 /// `kiln top`: shows hot keys and load on a live screen.
@@ -213,8 +232,8 @@ struct TopCommand: ParsableCommand {
     }
 
     func run() throws {
-        try reporting { () throws(ConsoleError) in
-            var session = LiveSession(try server.address(client))
+        try server.reach(client) { address throws(ConsoleError) in
+            var session = LiveSession(address)
             session.seconds = delay
             session.keys = count
             session.answers = answers

@@ -42,6 +42,14 @@ struct KeyOptions: ParsableArguments {
         return key
     }
 
+    /// Returns a key to read or delete; with `--encoded` it may have any bytes.
+    func anyKey(_ argument: String) throws -> CommandKey {
+        let bytes = try bytes(of: argument)
+        return try reporting { () throws(ConsoleError) in
+            encoded ? try CommandKey(bytes: bytes) : try CommandKey(text: argument)
+        }
+    }
+
     /// Returns a key in the percent-encoded form that a node's admin commands expect.
     func word(_ argument: String) throws -> String {
         let bytes = try bytes(of: argument)

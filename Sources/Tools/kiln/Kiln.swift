@@ -75,8 +75,8 @@ struct Kiln: ParsableCommand {
                 printError("kiln: \(stranger)")
                 exit(withError: ExitCode.validationFailure)
             }
-            if isUsage, arguments.contains("--json"), message(for: error).contains("'--json'") {
-                printError("kiln: there is no option --json; did you mean -o json?")
+            if isUsage, let hint = unknownOption(in: arguments, message(for: error)) {
+                printError(hint)
                 exit(withError: ExitCode.validationFailure)
             }
             exit(withError: error)
@@ -88,6 +88,25 @@ struct Kiln: ParsableCommand {
     /// Commands that stop in order block these signals, and are not affected.
     private static func endOnSignals() {
         for number in [SIGTERM, SIGINT] { signal(number) { _exit(128 + $0) } }
+    }
+
+    /// Returns a better message than the parser's `complaint` about an unknown option, if any.
+    static func unknownOption(in arguments: [String], _ complaint: String) -> String? {
+        let start = "Unknown option '"
+        guard complaint.hasPrefix(start) else { return nil }
+        let option = complaint.dropFirst(start.count).prefix { $0 != "'" && $0 != "=" }
+        switch (arguments.first, option) {
+        case ("serve", _), ("near", _):
+            guard option.hasPrefix("--"), let meant = ServeOption.nearest(to: String(option))
+            else { return nil }
+            return "Error: Unknown option '\(printable(String(option)))'. Did you mean"
+                + " '--\(meant.name)'?\n  See 'kiln serve --help' for more information."
+        case (_, "--json"): return "kiln: there is no option --json; did you mean -o json?"
+        case ("health", "--server"):
+            return "kiln: health asks the admin pages, so give their address with --http; their"
+                + " default port is the client port plus 20000. `kiln status` takes --server"
+        default: return nil
+        }
     }
 
     /// Returns the message for an unknown command; nil if the first word is a command.

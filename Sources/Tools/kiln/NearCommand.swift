@@ -12,8 +12,7 @@ struct NearCommand: ParsableCommand {
         discussion: """
             A near node joins a cluster, owns no keys, and serves all keys on a Unix socket. Any \
             memcached client can use the socket; the C, Python and Swift libraries also read the \
-            node's shared memory. Other settings of `kiln serve` can be given in a file or as \
-            environment variables, such as KILN_AUTH_FILE.
+            node's shared memory. All other options and settings of `kiln serve` apply too.
             """)
 
     @Option(
@@ -66,21 +65,30 @@ struct NearCommand: ParsableCommand {
             "Configuration file with one `name = value` per line.", valueName: "path"))
     var config: String?
 
+    /// The other options, which the parser of `kiln serve` checks.
+    @Argument(parsing: .allUnrecognized, help: .private)
+    var serveOptions: [String] = []
+
     func run() throws {
         CacheNodeMain.rememberSettingsFiles()
         // Every option of this command is also an option of `kiln serve`.
         let words = ["serve"] + ServeArguments.ofThisProcess.dropFirst()
         let given = Array(ServeArguments.rewriting(words).dropFirst())
+        _ = try ServeCommand.parse(given)
         let arguments = try Self.arguments(given, environment: ServeStart.variables())
         guard let path = arguments.last(where: { $0.hasPrefix("--unix-socket=") })?.dropFirst(14)
         else { throw ValidationError("a near node needs a Unix socket: give --unix-socket") }
         Self.makeFolder(of: path)
-        try reporting { () throws(ConsoleError) in
-            try Terminal.write(
-                "Local programs can reach this node at \(path). Once it is serving,"
-                    + " try:\n  kiln get KEY --server \(path)\n")
+        let command = try ServeCommand.parse(arguments)
+        // The start reports invalid settings.
+        if (try? command.nodeConfiguration(cores: ServeStart.cores).validate()) != nil {
+            try reporting { () throws(ConsoleError) in
+                try Terminal.write(
+                    "Starting a near node at \(path). Once it is serving, try:\n"
+                        + "  kiln get KEY --server \(path)\n")
+            }
         }
-        try ServeStart(command: ServeCommand.parse(arguments), arguments: arguments).run()
+        try ServeStart(command: command, arguments: arguments).run()
     }
 
     /// The default socket path, which the client libraries also use.

@@ -29,6 +29,19 @@ struct ServerOption: ParsableArguments {
         let text = server ?? ClientVariable.server.value ?? "127.0.0.1:11211"
         return try ServerAddress(text).under(client.withVariables.security)
     }
+
+    /// Calls `body` with the server's address, and reports its error with the likely cause.
+    func reach(
+        _ client: ClientSecurityOptions, _ body: (ServerAddress) throws(ConsoleError) -> Void
+    ) throws {
+        try reporting { () throws(ConsoleError) in
+            let address = try address(client)
+            do throws(ConsoleError) { try body(address) } catch {
+                throw error.explained(
+                    at: address, command: ServeArguments.ofThisProcess.first ?? "")
+            }
+        }
+    }
 }
 
 /// The options common to all commands that query a server.
@@ -44,8 +57,7 @@ struct QueryOptions: ParsableArguments {
     func show<Answer: Report>(
         _ ask: (inout MemcachedClient, ServerAddress) throws(ConsoleError) -> Answer?
     ) throws {
-        try reporting { () throws(ConsoleError) in
-            let address = try server.address(client)
+        try server.reach(client) { address throws(ConsoleError) in
             var client = try MemcachedClient(to: address)
             if let report = try ask(&client, address) { try output.show(report) }
         }

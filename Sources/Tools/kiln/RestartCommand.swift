@@ -21,13 +21,21 @@ struct RestartCommand: ParsableCommand {
     @Flag(help: "Restart all nodes of the cluster, one at a time; stop at the first failure.")
     var all = false
 
+    @OptionGroup var confirmation: ForceOption
+
     @OptionGroup var options: QueryOptions
 
     func run() throws {
-        try reporting { () throws(ConsoleError) in
-            guard !checkSupport else { return try Terminal.write(HeirCheck.supportLine + "\n") }
-            let server = try options.server.address(options.client)
-            guard all else { return try options.output.show(RestartReport.restart(at: server)) }
+        if checkSupport {
+            return try reporting { () throws(ConsoleError) in
+                try Terminal.write(HeirCheck.supportLine + "\n")
+            }
+        }
+        try options.server.reach(options.client) { server throws(ConsoleError) in
+            guard all else {
+                let report = try RestartReport.restart(at: server, confirm: confirmation.confirm)
+                return try options.output.show(report)
+            }
             let report = try RollingRestart(at: server) { line throws(ConsoleError) in
                 if options.output == .table { try Terminal.write(line) }
             }

@@ -1,5 +1,6 @@
 import ArgumentParser
 import Console
+import ToolClient
 
 /// `kiln send`: sends raw commands, with the TLS and the login that `nc` lacks.
 struct SendCommand: ParsableCommand {
@@ -9,7 +10,7 @@ struct SendCommand: ParsableCommand {
         discussion: """
             kiln send 'ms greeting 5 T60' hello 'mg greeting v t'
 
-            Exits with 1 if the first reply is an error.
+            Exits with 1 if any reply is an error.
             """)
 
     @Argument(help: "The lines to send.")
@@ -20,19 +21,16 @@ struct SendCommand: ParsableCommand {
     @OptionGroup var client: ClientSecurityOptions
 
     func run() throws {
-        var start: [UInt8] = []
-        try reporting { () throws(ConsoleError) in
-            var connection = try MemcachedClient(to: try server.address(client))
+        var errors = ErrorReplies()
+        try server.reach(client) { address throws(ConsoleError) in
+            var connection = try MemcachedClient(to: address)
             try connection.exchange(lines.flatMap { $0.utf8 + [13, 10] }) {
                 (bytes) throws(ConsoleError) in
-                start += bytes.prefix(12 - start.count)
+                errors.read(bytes)
                 try Terminal.write(bytes)
             }
         }
-        let isError = ["ERROR", "CLIENT_ERROR", "SERVER_ERROR"].contains {
-            start.starts(with: $0.utf8)
-        }
-        if isError { throw ExitCode(1) }
+        if errors.count > 0 { throw ExitCode(1) }
     }
 }
 

@@ -27,7 +27,7 @@ struct SurvivalOptions: ParsableArguments {
 
     @Option(
         help: ArgumentHelp(
-            "Items to forget when a node's address was down. auto: those that clients are known"
+            "Items to discard when a node's address was down. auto: those that clients are known"
                 + " to ask for there; forget: also those whose address is unknown, and all of a"
                 + " standalone node; keep: none. A cluster takes it when it is created;"
                 + " `kiln after-outage` changes it. (default: auto, or keep with --save-to)",

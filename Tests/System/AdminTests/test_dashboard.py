@@ -78,6 +78,17 @@ def test_the_chart_and_the_table_show_the_same_rate(trio: Cluster, page: Page) -
     assert page.run("rates.points.every(({values: [all, own]}) => all === null || all >= 0.999 * own)")
 
 
+def test_it_shows_memory_evictions_and_versions(trio: Cluster, page: Page) -> None:
+    with trio.nodes[0].connect() as connection:
+        for number in range(30):
+            assert connection.set(b"large:%d" % number, b"x" * 10_000) == b"STORED"
+    stored = int(trio.nodes[0].statistics()["bytes"])
+    latest = "[memory, evictions].map(chart => chart.points.at(-1)?.values[0])"
+    wait_until(lambda: stored > 10_000 and page.run(latest) == [stored, 0], lambda: f"{page.run(latest)}, {stored}")
+    versions = page.run("[...document.querySelectorAll('#nodes tbody td:last-child')].map(cell => cell.textContent)")
+    assert versions == [trio.nodes[0].statistics()["kiln_version"]] * 3
+
+
 def test_bytes_have_the_units_of_the_command_line(page: Page) -> None:
     assert page.run("[999, 1536, 64 << 20].map(bytes)") == ["999 B", "1.50 KiB", "64.0 MiB"]
 

@@ -47,7 +47,7 @@ def hits(node, keys):
 
 
 def forgettings(node):
-    return [event["text"] for event in node.verb("events")["events"] if "forgot" in event["text"]]
+    return [event["text"] for event in node.verb("events")["events"] if "discarded" in event["text"]]
 
 
 def await_closing(node, count=1):
@@ -80,7 +80,9 @@ def check_outages(cluster, homes):
         for key in others:
             assert hits(cluster.nodes[homes[key]], [key]) == [key]
     assert len(forgettings(neighbour)) == 4
-    assert "`kiln restart`" in forgettings(neighbour)[0] and forgettings(neighbour)[0] in neighbour.log()
+    first = forgettings(neighbour)[0]
+    assert first.endswith(" no longer takes clients: discarded its items (after-outage auto)")
+    assert first in neighbour.log()
 
 
 def test_under_ketama_an_address_comes_back_empty():

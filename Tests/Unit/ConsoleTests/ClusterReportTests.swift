@@ -67,9 +67,34 @@ import Testing
         ),
     ])
     func membersExplainThemselves(_ facts: String, _ end: String) throws {
-        let table = try Self.report(.members, Self.members(facts)).table(styled: false)
+        var report = try Self.report(.members, Self.members(facts))
+        report.widen()
+        let table = report.table(styled: false)
         #expect(table.hasSuffix(end), "\(table)")
         #expect(!table.contains("majority"))
+    }
+
+    @Test func aPipedTableOfMembersHasTheColumnsOfEarlierReleases() throws {
+        let answer = Self.members(#","version":"0.2.0","draining":false,"awaits_clients":true"#)
+        let lines = try Self.report(.members, answer).table(styled: false).split(separator: "\n")
+        #expect(
+            lines.suffix(2) == [
+                "NAME  STATE  RING  CLIENT  PEER  ZONE  WEIGHT  VOTES  NOTE",
+                "n1    alive  no    a:1     a:2              1  yes    "
+                    + "gets keys once clients list it",
+            ])
+    }
+
+    @Test func aRuleCountsItsServersInsteadOfNamingThem() throws {
+        let rule = "murmur3-rendezvous,name=a:1,name=b:1,name=c:1"
+        let answer = """
+            {"schema_version":1,"mode":"on","reason":"r","placement":"\(rule)",\
+            "rules":[{"rule":"\(rule)","libraries":["pymemcache"]}],"lists_other_servers":false,\
+            "sampled_keys":9,"warnings":[],"members":[]}
+            """
+        let lines = try Self.report(.clients, answer).table(styled: false).split(separator: "\n")
+        #expect(lines[1] == "keys placed by   murmur3-rendezvous (3 servers)")
+        #expect(lines[2] == "clients hash by  murmur3-rendezvous (like pymemcache, 3 servers)")
     }
 
     @Test func withoutAMajorityMembersSayWhomToStart() throws {

@@ -22,7 +22,7 @@ struct HotKeysReportTests {
                 OWNER  COPIES  BENEFIT
                 1  a%20b  71535  1069  20.8 %    70048      1486  8.22 MiB  100 B  60s  hot    \
                 n1          -        -
-                1 keys, 344461/s in total, over 1.0 s
+                1 key, 344461/s in total, over 1.0 s
 
                 """)
         #expect(report.json.description == Self.answer)
@@ -43,6 +43,15 @@ struct HotKeysReportTests {
         let lines = report.table(styled: false).split(separator: "\n")
         #expect(lines[1].hasSuffix("  n1          2   50.0 %"))
         #expect(lines.last == "no answer from n4, n5")
+    }
+
+    @Test func aKeyIsShownAsEncodedTakesItAndItsOwnerByName() throws {
+        let answer = Self.answer.replacing("a%20b", with: #"a\\b"#)
+        var report = try ClusterReport(.hotKeys, Array(answer.utf8), server: Self.server)
+        report.use(MemberNames(["n1": "cache1"]))
+        let cells = report.table(styled: false).split(separator: "\n")[1].split(separator: " ")
+        #expect(cells[1] == "a%5Cb" && cells.suffix(3) == ["cache1", "-", "-"])
+        #expect(report.json.description == answer)
     }
 
     @Test("an answer that is no list of hot keys is refused with what is missing")
@@ -76,7 +85,7 @@ struct HotKeysReportTests {
                 """)
         let longer = try ClusterReport(.why, Array(more.utf8), server: Self.server).table(
             styled: false)
-        #expect(longer.contains("because     heat 21.0 %\n"))
+        #expect(longer.contains("because     heat 21.0 % (at 1970-01-01 00:01:01 UTC)\n"))
         #expect(longer.contains("copies      n2 250/s\n"))
         let moved = "moved       1970-01-01 00:01:02 UTC from n3 to n1: n3 has too much to do\n"
         #expect(longer.contains(moved))
@@ -86,8 +95,9 @@ struct HotKeysReportTests {
                 key         k
                 owner       n1
                 state       hot, flapped 2 times
-                heat        21.0 % of a node's load (threshold 5.0 %)
-                rate        500/s (threshold 200/s), 1.95 KiB/s (or 1.91 MiB/s)
+                heat now    21.0 % of a node's load (threshold 5.0 %)
+                rate        500/s (threshold 200/s)
+                bytes       1.95 KiB/s (threshold 1.91 MiB/s; this or the rate must be reached)
                 share       21.0 %
                 writes      2.0 % (no hot-key copies above 5.0 %)
                 served by   1

@@ -42,7 +42,39 @@ struct LiveScreenTests {
         state.update(
             LiveSnapshot(windowMs: 1, timeUnixS: 0, nodes: [node], hotKeys: [], events: []))
         let drawn = LiveScreen(columns: 80, lines: 24, styled: false).draw(state)
-        #expect(drawn[1].hasPrefix("n1 [####....] 50.0 % busy  1000/s  12 soft  3 owed  hits"))
+        #expect(drawn[1].hasSuffix(".] 50.0 % busy  1000/s  12 soft  3 owed  hits 50.0 %"))
+    }
+
+    @Test func nodesLinesAreAlignedAndHaveOnlyWholeFields() throws {
+        var first = try liveAnswer([]).nodes[0]
+        first.oneHopRatio = 0.984
+        let second = LiveSnapshot.Node(
+            name: "cache2", state: "alive", opsPerS: 25_000, hitRatio: 1, connections: 1_200,
+            bytes: 283 << 10, limitBytes: 1 << 30, loops: [.init(busy: 0.05)], oneHopRatio: 1)
+        #expect(
+            NodeLines.lines([first, second], columns: 72) == [
+                "n1     [#######......] 50.0 % busy   1000/s   hits 50.0 %   one hop 98 %",
+                "cache2 [#............]  5.0 % busy  25000/s  hits 100.0 %  one hop 100 %",
+            ])
+    }
+
+    @Test(arguments: [80, 130])
+    func longKeysDisplaceColumnsAndKeepTheirEnds(columns: Int) throws {
+        let start = ":1:views.decorators.cache.cache_page..GET." + String(repeating: "0", count: 64)
+        let rows = try liveAnswer([(start + ".en", 2), (start + ".de", 1)]).hotKeys
+        let table = LiveTable(columns: columns, keys: rows.map(\.key))
+        let shown = rows.map { table.line($0, trend: []).split(separator: " ")[1] }
+        #expect(shown.allSatisfy { $0.count >= columns / 2 && $0.hasPrefix(":1:views.") })
+        #expect(shown.map { $0.suffix(3) } == [".en", ".de"])
+    }
+
+    @Test func theAdviceOnAHotKeyIsShownInFull() throws {
+        var snapshot = try liveAnswer([])
+        snapshot.hotKeyWarning = "One hot key gives n1 73 % of the traffic. Run near nodes."
+        var state = LiveState(server: "s")
+        state.update(snapshot)
+        let drawn = LiveScreen(columns: 41, lines: 24, styled: false).draw(state)
+        #expect(drawn[2...3] == ["One hot key gives n1 73 % of the traffic.", "Run near nodes."])
     }
 
     @Test func aClusterNodesLineHasItsShareOfOneHopRequests() throws {
@@ -52,7 +84,7 @@ struct LiveScreenTests {
         state.update(
             LiveSnapshot(windowMs: 1, timeUnixS: 0, nodes: [node], hotKeys: [], events: []))
         let drawn = LiveScreen(columns: 80, lines: 24, styled: false).draw(state)
-        #expect(drawn[1].contains(" %  one hop 98 %  "))
+        #expect(drawn[1].hasSuffix(" %  one hop 98 %"))
     }
 
     @Test("the whole screen of 80x24, to the letter")

@@ -49,16 +49,16 @@ import Testing
                 ("a", FetchedItem(key: "a", flags: 7, cas: 9, value: Array("é\n".utf8))),
                 ("b", FetchedItem(key: "b", flags: 0, cas: 10, value: [0xFF, 0x00])),
                 ("c", nil),
-            ], secondsLeft: ["a": 60], on: server)
+            ], times: ["a": .seconds(60), "b": .unlimited], on: server)
         #expect(
             report.json.description == """
                 {"schema_version":1,"server":"[::1]:11211","items":[\
                 {"key":"a","found":true,"flags":7,"bytes":3,"cas":9,"encoding":"utf8",\
-                "value":"é\\n","ttl_s":60},\
+                "value":"é\\n","ttl_s":60,"expires":true},\
                 {"key":"b","found":true,"flags":0,"bytes":2,"cas":10,"encoding":"base64",\
-                "value":"/wA=","ttl_s":null},\
+                "value":"/wA=","ttl_s":null,"expires":false},\
                 {"key":"c","found":false,"flags":null,"bytes":null,"cas":null,"encoding":null,\
-                "value":null,"ttl_s":null}]}
+                "value":null,"ttl_s":null,"expires":null}]}
                 """)
     }
 
@@ -67,12 +67,28 @@ import Testing
             found: [
                 ("a", FetchedItem(key: "a", flags: 70, cas: 9, value: [0xFF, 0x41, 0x0A])),
                 ("missing", nil),
-            ], secondsLeft: ["a": 60], on: server)
+            ], times: ["a": .seconds(60)], on: server)
         #expect(
             report.table(styled: false) == """
-                KEY      FOUND  FLAGS  BYTES  TTL S  VALUE
-                a        yes       70      3     60  \\xffA\\n
-                missing  no         -      -      -  -
+                KEY      FOUND  FLAGS  BYTES  VALUE
+                a        yes       70      3  \\xffA\\n
+                missing  no         -      -  -
+
+                """)
+    }
+
+    @Test func aWideTableTellsUnlimitedFromUnknownTimes() {
+        let item = FetchedItem(key: "a", flags: 0, cas: 9, value: [0x41])
+        let report = ServerReport(
+            found: [("a", item), ("b", item), ("c", item), ("d", nil)],
+            times: ["a": .seconds(60), "b": .unlimited], isWide: true, on: server)
+        #expect(
+            report.table(styled: false) == """
+                KEY  FOUND  FLAGS  BYTES      TTL  VALUE
+                a    yes        0      1      60s  A
+                b    yes        0      1    never  A
+                c    yes        0      1  unknown  A
+                d    no         -      -        -  -
 
                 """)
     }

@@ -18,6 +18,8 @@ import TextFiles
             let untouched = try ServeCommand.parse(company).nodeConfiguration(cores: 2)
             var node = try ServeCommand.parse(company + ["--\(option.name)=\(text)"])
                 .nodeConfiguration(cores: 2)
+            // This list only records which options were given; their values are in `ring`.
+            node.cluster?.foundingOptions = []
             // Any cluster option enables cluster mode, which has its own defaults.
             if untouched.cluster == nil, node.cluster == ClusterConfiguration() {
                 node.cluster = nil

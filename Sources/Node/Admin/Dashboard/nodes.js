@@ -43,7 +43,7 @@ const nodeRows = new Map();
 function nodeRow(member) {
   const known = nodeRows.get(member.name);
   if (known && known.http === member.http) return known;
-  const cells = ["", "", "number", "number", "number", "number", "bar", "bar", ""].map((kind) => make("td", kind));
+  const cells = ["", "", "number", "number", "number", "number", "bar", "bar", "", ""].map((kind) => make("td", kind));
   const swatch = make("span", "swatch");
   const name = make("td", "", swatch, nodeLink(member));
   name.setAttribute("role", "rowheader");
@@ -65,7 +65,7 @@ function showNodes(loads) {
       role, short(load?.ops_per_s), percent(load?.hit_ratio), percent(load?.near ? null : load?.one_hop_ratio), short(load?.connections),
       load?.limit_bytes ? meter(load.bytes / load.limit_bytes, bytes(load.bytes), "two") : "–",
       busiest === null ? "–" : meter(busiest, percent(busiest), "three"),
-      member.zone || "–",
+      member.zone || "–", member.version ?? "–",
     ].forEach((content, at) => row.cells[at].replaceChildren(content));
     return row.element;
   });

@@ -7,6 +7,8 @@ const here = new Chart("Latency", "on this node", [["median", "two"], ["p99", "o
 const beyond = new Chart("Forwarding", "latency to other nodes", [["median", "two"], ["p99", "one"]], duration, true);
 const errors = new Chart("Errors", "per second, this node",
   [["failed forwards", "one"], ["refused clients", "three"], ["bad commands", "two"]], (value) => short(value));
+const memory = new Chart("Memory", "on this node", [["items", "two"]], (value) => bytes(value));
+const evictions = new Chart("Evictions", "per second, this node", [["items", "one"]], (value) => short(value));
 const fills = new Chart("Fill leases", "per second, this node",
   [["granted", "two"], ["ended without a value", "one"], ["throttled", "three"]], (value) => short(value));
 
@@ -35,6 +37,8 @@ function showSeconds(seconds, loads) {
     here.add(time, [second.latency_ns.p50, second.latency_ns.p99, second.latency_ns.p999]);
     beyond.add(time, [second.forward_ns.p50, second.forward_ns.p99]);
     errors.add(time, [second.forwards_failed_per_s, second.connections_rejected_per_s, second.protocol_errors_per_s]);
+    memory.add(time, [second.items_bytes]);
+    evictions.add(time, [second.evictions_per_s]);
     fills.add(time, [second.fill_leases_per_s, second.fill_leases_lost_per_s, second.fills_held_back_per_s]);
   }
   // Take the newest point from the same answer as the table of nodes, so that both show the same numbers.

@@ -38,7 +38,7 @@ extension [FillRule] {
     /// Throws if there are too many rules.
     func validate() throws(NodeError) {
         guard count <= FillRule.limit else {
-            throw .outOfRange(setting: "--fill-wait", value: count, allowed: 0...FillRule.limit)
+            throw .givenTooOften(option: "--fill-wait", count: count, limit: FillRule.limit)
         }
     }
 

@@ -120,6 +120,7 @@ private struct Moment {
         json.add("connections_rejected_per_s", rate { $0[.rejectedConnections] })
         json.add("protocol_errors_per_s", rate { $0[.protocolErrors] })
         json.add("evictions_per_s", rate(\.store.evictions))
+        json.add("items_bytes", totals.store.liveBytes)
         json.add("fill_leases_per_s", rate(\.fills.granted))
         json.add("fill_leases_lost_per_s", rate { $0.fills.timedOut &+ $0.fills.released })
         json.add("fills_held_back_per_s", rate(\.fills.shielded))

@@ -29,6 +29,8 @@ package struct EventLog {
         package var text: String
         /// Machine-readable details, if the event is a hot-key decision.
         package var hotKey: JSONLine?
+        /// True if the previous process recorded the event, before a restart in place.
+        var isInherited = false
     }
 
     /// The maximum number of events kept.
@@ -36,11 +38,19 @@ package struct EventLog {
 
     private(set) var events: [Entry] = []
 
+    /// Creates a log that begins with the last of these events.
+    package init(_ events: [Entry] = []) { self.events = events.suffix(Self.limit) }
+
     package mutating func add(
         _ text: String, atUnixSeconds seconds: Int64, kind: EventKind, hotKey: JSONLine? = nil
     ) {
         if events.count >= Self.limit { events.removeFirst() }
         events.append(Entry(unixSeconds: seconds, kind: kind, text: text, hotKey: hotKey))
+    }
+
+    /// Returns true if the previous process has passed on an event that the Raft log repeats.
+    func hasInherited(_ text: String, atUnixSeconds seconds: Int64) -> Bool {
+        events.contains { $0.isInherited && ($0.unixSeconds > seconds || $0.text == text) }
     }
 
     /// Merges the logs in time order; within one second, this log's events come first.

@@ -93,16 +93,32 @@ struct ClientsAnswer {
         line.add("name", member.name)
         line.add("client_keys_per_s", traffic.first?.keyRate ?? 0)
         line.add("one_hop_ratio", optional: Self.oneHopRatio(traffic))
-        let share = Self.ratio(traffic.first?.homePerMille ?? 0)
-        line.add("home_share", optional: report.function.rules.isEmpty ? nil : share)
+        line.add("home_share", optional: homeShare(of: member))
         return line
+    }
+
+    /// Returns the share of the keys that clients ask a member for; without samples, by the table.
+    private func homeShare(of member: Member) -> Double? {
+        if !report.function.rules.isEmpty, report.traffic.contains(where: { $0.homePerMille > 0 }) {
+            return Self.ratio(report.traffic.first { $0.member == member.id }?.homePerMille ?? 0)
+        }
+        guard !topology.function.rules.isEmpty else { return nil }
+        return min(1, topology.homeArcs(of: member.id).reduce(0) { $0 + $1.share })
+    }
+
+    /// Returns a wait in the largest unit of which it has at least two.
+    static func waitText(seconds: Int) -> String {
+        switch seconds {
+        case ...120: "\(seconds) s"
+        case ...7_200: "\(seconds / 60) min"
+        default: "\((seconds + 1_800) / 3_600) h"
+        }
     }
 
     private var reason: String {
         let name = report.member.map(control.name(of:)) ?? "a member"
         let gain = "following would answer \(Self.percent(report.expectedPerMille)) in one hop"
-        let wait =
-            report.waitSeconds > 120 ? "\(report.waitSeconds / 60) min" : "\(report.waitSeconds) s"
+        let wait = Self.waitText(seconds: report.waitSeconds)
         return switch state {
         case .off where topology.placement.mayFollow: "following is off, so no keys are sampled"
         case .off: "a cluster with \(topology.ring.kind) placement does not follow its clients"

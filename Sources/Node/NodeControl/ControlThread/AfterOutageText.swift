@@ -4,15 +4,11 @@ internal import Placement
 
 /// Describes the setting and what it has cost.
 enum AfterOutageText {
-    /// Describes the forgetting of an address's items.
+    /// Describes the discarding of an address's items.
     static func event(_ address: ClientAddress, _ setting: AfterOutage) -> String {
         let moment = address.isOpen ? "takes clients again" : "no longer takes clients"
-        let keys =
-            setting == .forget
-            ? "all items that clients may ask for there" : "the items that clients ask for there"
-        return "\(address.member.name) \(moment) at \(address.member.client.text): forgot \(keys),"
-            + " because they may have dropped writes (after-outage \(setting.name));"
-            + " `kiln restart` keeps the address open and the items, unless it closes TLS clients"
+        let items = setting == .forget ? "all items that clients may ask for there" : "its items"
+        return "\(address.member.name) \(moment): discarded \(items) (after-outage \(setting.name))"
     }
 
     /// Describes a new verdict on how clients connect.

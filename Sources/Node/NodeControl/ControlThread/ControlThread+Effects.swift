@@ -37,7 +37,9 @@ extension ControlThread {
         case .happened(let event, let time):
             note(event, time)
             node.noteWork()
-        case .restart(let step): if cluster.restart.carryOut(step, on: node) { isEnding = true }
+        case .restart(let step):
+            if case .stopped = step { cluster.restart.events.withLock { $0 = eventsToPass } }
+            if cluster.restart.carryOut(step, on: node) { isEnding = true }
         case .left: isEnding = true
         case .stop(let reason): stop(reason)
         }

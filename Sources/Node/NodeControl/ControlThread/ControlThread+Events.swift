@@ -24,11 +24,14 @@ extension ControlThread {
         if case .flushed = event {
             // Applications may flush very often, so flushes are not logged.
             guard date != nil || !time.isHistory else { return }
+            if time.isHistory, flushEvents.hasInherited(text, atUnixSeconds: seconds) { return }
             return flushEvents.add(text, atUnixSeconds: seconds, kind: .flush)
         }
         if time.isHistory {
             // Entries written by earlier releases have no timestamp, so they are not listed.
-            if date != nil { events.add(text, atUnixSeconds: seconds, kind: event.kind) }
+            if date != nil, !events.hasInherited(text, atUnixSeconds: seconds) {
+                events.add(text, atUnixSeconds: seconds, kind: event.kind)
+            }
             return
         }
         counters.note(event)
@@ -38,9 +41,10 @@ extension ControlThread {
             learnPace(epoch, command)
             if instance.raft.role == .leader { HandOffMoment.reach(command) }
         }
-        log(text, isWarning: event.isWarning)
+        // A hand-off gets one line, except on a stopping node, where its end decides about items.
+        if !event.continuesHandOff || instance.isLeaving { log(text, isWarning: event.isWarning) }
         if case .leaseHeld(true) = event {
-            for warning in ignoredOutageOptions { log(warning, isWarning: true) }
+            for warning in ignoredOptions { log(warning, isWarning: true) }
         }
     }
 
@@ -248,6 +252,14 @@ extension Event {
         case .voteGivenUp, .removalsFrozen(true), .leaseHeld(false), .memberRefused, .deaf(true),
             .datagramsBlocked(_, _, true), .releaseRefused:
             true
+        default: false
+        }
+    }
+
+    /// True if the event is a routine step of a hand-off that has begun.
+    fileprivate var continuesHandOff: Bool {
+        switch self {
+        case .tableChanged(_, .switchHandOff), .tableChanged(_, .endHandOff): true
         default: false
         }
     }

@@ -50,20 +50,13 @@ extension ControlThread {
     }
 
     /// Warnings about the options that were given although the cluster has another setting.
-    var ignoredOutageOptions: [String] {
-        let actual = instance.topology?.ring.afterOutage
-        let warning = actual.flatMap { AfterOutageText.warning(cluster.configuration, $0) }
-        return [ignoredOutageAnswers, warning].compactMap { $0 }
-    }
-
-    private var ignoredOutageAnswers: String? {
-        let wanted = cluster.configuration.ring.answersSoftly
-        guard cluster.configuration.choosesOutageAnswers,
-            instance.topology?.ring.answersSoftly == !wanted
-        else { return nil }
-        return "--outage-answers \(Self.word(wanted)) applies only to a new cluster, and this one"
-            + " has \(Self.word(!wanted)): change it with"
-            + " `kiln outage-answers \(Self.word(wanted))`"
+    var ignoredOptions: [String] {
+        guard let topology = instance.topology else { return [] }
+        let configuration = cluster.configuration
+        let warnings =
+            configuration.foundingOptions.map { $0.warning(in: topology) }
+            + [AfterOutageText.warning(configuration, topology.ring.afterOutage)]
+        return warnings.compactMap { $0 }
     }
 
     /// The lines of `stats cluster` about outages.

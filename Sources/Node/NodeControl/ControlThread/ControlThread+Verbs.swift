@@ -204,7 +204,18 @@ extension ControlThread {
         let quarantine = instance.remainingQuarantine(of: known, at: now) + .milliseconds(999)
         json.add("trial_s", known.status.isLive ? Int(quarantine.components.seconds) : 0)
         if facts.isNear { json.add("near", true) }
+        if let place, awaitsClients(place) { json.add("awaits_clients", true) }
         return json
+    }
+
+    /// Returns true if a member owns no keys because the clients' server list does not have it.
+    private func awaitsClients(_ member: Member) -> Bool {
+        guard member.weight > 0, let table = cluster.table.withLock({ $0 })?.gate.table,
+            !table.topology.homes.members.isEmpty,
+            !table.topology.homes.members.contains(member.id),
+            let index = table.topology.memberIndex(of: member.id)
+        else { return false }
+        return table.shares[index].arcs == 0
     }
 
     // MARK: Raft

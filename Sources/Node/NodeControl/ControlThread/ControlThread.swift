@@ -110,6 +110,7 @@ final class ControlThread {
                 kiln_epoll_add(epoll, descriptor, EPOLLIN.rawValue, UInt64(descriptor)) == 0
             else { throw .system(call: "epoll_ctl", code: errno) }
         }
+        inheritEvents(cluster.restart.events.withLock { exchange(&$0, with: []) })
         carryOut(effects)
         step(.dated(unixMilliseconds: node.clock.wallMicroseconds / 1_000))
     }

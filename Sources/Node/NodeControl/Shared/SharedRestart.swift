@@ -16,6 +16,8 @@ struct ClusterHandover: Sendable {
     var pausedAt: UInt64 = 0
     /// The deletes that the process still owed.
     var deletes: [InheritedDelete] = []
+    /// The encoded ``PassedEvents``, so that a fault in them cannot cost the rest of the record.
+    var events: [UInt8] = []
 
     /// Returns the predecessor's record and resumes its identity, or nil if it does not apply.
     func resume(_ identity: inout Identity, hasDisk: Bool) -> Succession? {
@@ -33,6 +35,7 @@ extension ClusterHandover: ProtobufMessage {
         try fields.part(1, &succession)
         try fields.varint(2, &pausedAt)
         try fields.parts(3, &deletes, limit: OutageLedger.bytesLimit)
+        try fields.bytes(4, &events, limit: .max)
     }
 }
 
@@ -45,6 +48,8 @@ package final class SharedRestart: Sendable {
     private let pausedAt = Atomic<Int64>(0)
     /// The owed deletes on their way from the event loops to the record, or back.
     private let deletes = Mutex<[InheritedDelete]>([])
+    /// The encoded events on their way from the control thread to the record, or back.
+    let events = Mutex<[UInt8]>([])
     /// True if this process took its predecessor's place, rather than joining like a new node.
     private let isSuccessor = Atomic<Bool>(false)
     private let isArriving = Atomic<Bool>(false)
@@ -95,10 +100,11 @@ package final class SharedRestart: Sendable {
             return ClusterHandover(deletes: deletes.withLock { $0 }).protobuf
         }
         succession.hasClosedWriters = hasClosedWriters
+        let abandons = abandonsCluster.load(ordering: .acquiring)
         return ClusterHandover(
-            succession: abandonsCluster.load(ordering: .acquiring) ? nil : succession,
+            succession: abandons ? nil : succession,
             pausedAt: UInt64(clamping: pausedAt.load(ordering: .relaxed)),
-            deletes: deletes.withLock { $0 }
+            deletes: deletes.withLock { $0 }, events: abandons ? [] : events.withLock { $0 }
         ).protobuf
     }
 

@@ -29,13 +29,9 @@ struct ClientsAnswer: ClusterAnswer {
     let members: [Member]
 
     var heading: [(name: String, value: String)] {
-        var lines = [("follow", mode), ("placement", placement)]
-        lines += rules.map { rule in
-            let libraries = rule.libraries.joined(separator: ", ")
-            return (
-                "clients hash by", rule.rule + (libraries.isEmpty ? "" : " (like \(libraries))")
-            )
-        }
+        let placedBy = placement.split(separator: ";").map { Self.text(of: $0) }
+        var lines = [("follow", mode), ("keys placed by", placedBy.joined(separator: "; "))]
+        lines += rules.map { ("clients hash by", Self.text(of: $0.rule[...], like: $0.libraries)) }
         if let text = routing.flatMap({ Self.routings[$0] }) { lines.append(("clients ask", text)) }
         if listsOtherServers { lines.append(("server list", "has servers outside this cluster")) }
         let predicted = score.map { "; the rules predict \(percentage($0))" } ?? ""
@@ -45,6 +41,16 @@ struct ClientsAnswer: ClusterAnswer {
         ]
         if let note { lines.append(("note", note)) }
         return (lines + warnings.map { ("warning", $0) }).map { ($0, printable($1)) }
+    }
+
+    /// Describes a rule in short: the servers' names, which only the JSON lists, are counted.
+    private static func text(of rule: Substring, like libraries: [String] = []) -> String {
+        let parts = rule.split(separator: ",")
+        let servers = parts.count { $0.hasPrefix("name=") }
+        var notes = libraries.isEmpty ? [] : ["like " + libraries.joined(separator: ", ")]
+        if servers > 0 { notes.append(counted(servers, "server")) }
+        return parts.filter { !$0.hasPrefix("name=") }.joined(separator: ",")
+            + (notes.isEmpty ? "" : " (\(notes.joined(separator: ", ")))")
     }
 
     var rows: Table? {

@@ -6,11 +6,17 @@ protocol ClusterAnswer: Decodable, Sendable {
     var rows: Table? { get }
     /// Renders the reply as text: first the `head` lines, then ``heading``, then the table.
     func text(after head: [(name: String, value: String)], styled: Bool) -> String
+    /// Adds the columns that only a wide table has.
+    mutating func widen()
+    /// Replaces the client addresses of nodes with their names.
+    mutating func use(_ names: MemberNames)
 }
 
 extension ClusterAnswer {
     var heading: [(name: String, value: String)] { [] }
     var rows: Table? { nil }
+    mutating func widen() {}
+    mutating func use(_ names: MemberNames) {}
 
     func text(after head: [(name: String, value: String)], styled: Bool) -> String {
         let lines = head + heading
@@ -81,7 +87,7 @@ struct LocationsAnswer: ClusterAnswer {
 
     var rows: Table? {
         Table(["KEY", "POSITION", "OWNER", "COPIES"], of: keys) {
-            [$0.key, $0.position ?? "-", $0.owner, $0.copies.joined(separator: ", ")]
+            [listed($0.key), $0.position ?? "-", $0.owner, $0.copies.joined(separator: ", ")]
         }
     }
 }
@@ -219,6 +225,18 @@ struct LeavingAnswer: ClusterAnswer {
     let leaving: String
 
     var heading: [(name: String, value: String)] { [("leaving", printable(leaving))] }
+}
+
+/// The answer to `kiln leave --dry-run`.
+struct StopPlanAnswer: ClusterAnswer {
+    let cost: StopCost
+
+    init(from decoder: any Decoder) throws { cost = try StopCost(from: decoder) }
+
+    func text(after head: [(name: String, value: String)], styled: Bool) -> String {
+        let kept = "when \(printable(cost.node)) stops, it hands its items to the other nodes"
+        return (cost.reason == nil ? kept : cost.text) + "\n"
+    }
 }
 
 /// The reply to `kiln outage-answers`.

@@ -37,6 +37,8 @@ public struct ClusterReport: Report {
         public static let flush = Kind(answer: FlushAnswer.self)
         /// `kiln leave`.
         public static let leaving = Kind(answer: LeavingAnswer.self)
+        /// `kiln leave --dry-run`.
+        public static let stopPlan = Kind(answer: StopPlanAnswer.self)
         /// Any command that changes the cluster's state and replies with the resulting epoch.
         public static let change = Kind(answer: ChangeAnswer.self)
         /// `kiln hotkeys`.
@@ -53,7 +55,7 @@ public struct ClusterReport: Report {
     /// The node's JSON reply, minus any events that the event filter removed.
     public let json: JSONText
     private let head: ClusterHead?
-    private let answer: any ClusterAnswer
+    private var answer: any ClusterAnswer
 
     /// Parses a node's answer.
     public init(_ kind: Kind, _ answer: [UInt8], server: ServerAddress) throws(ConsoleError) {
@@ -66,6 +68,12 @@ public struct ClusterReport: Report {
         head = kind.hasHead ? try ClusterHead(json: answer, from: server) : nil
         self.answer = try kind.answer.init(json: answer, from: server)
     }
+
+    /// Adds the columns that only a wide table has.
+    public mutating func widen() { answer.widen() }
+
+    /// Shows nodes by their names in the table; the JSON keeps their addresses.
+    public mutating func use(_ names: MemberNames) { answer.use(names) }
 
     /// Returns the summary lines followed by the table.
     public func table(styled: Bool) -> String {

@@ -8,7 +8,7 @@ package struct MembersAnswer: ClusterAnswer {
         package let weightInForce: Int?
         let version: String?
         let setWeight, trialS: Int?
-        let draining, near: Bool?
+        let draining, near, awaitsClients: Bool?
 
         /// The text for the NOTE column, which explains a member's unusual state or weight.
         var note: String {
@@ -21,6 +21,7 @@ package struct MembersAnswer: ClusterAnswer {
                         : "restart it, or remove it with `kiln forget`")
             }
             if draining { notes.append(weightInForce == 0 ? "drained" : "being drained") }
+            if awaitsClients == true { notes.append("gets keys once clients list it") }
             if let trialS, trialS > 0, !inRing {
                 notes.append(
                     "in quarantine after repeated failures: gets its keys back in \(trialS) s")
@@ -35,6 +36,10 @@ package struct MembersAnswer: ClusterAnswer {
     package let members: [Member]
     let leader, remedy: String?
     let hasMajority: Bool?
+    /// True if the table has a column for the version, which scripts for 0.2.0 do not expect.
+    var isWide = false
+
+    private enum CodingKeys: CodingKey { case members, leader, remedy, hasMajority }
 
     /// The advice for a cluster in which most voters run, but none is elected.
     private static let leaderlessAdvice = """
@@ -42,6 +47,8 @@ package struct MembersAnswer: ClusterAnswer {
         restart them. If most voters have lost their data, stop all nodes, empty all data \
         directories and start them again.
         """
+
+    mutating func widen() { isWide = true }
 
     var heading: [(name: String, value: String)] {
         if let remedy { return [("majority", "none: \(printable(remedy))")] }
@@ -51,14 +58,14 @@ package struct MembersAnswer: ClusterAnswer {
     var rows: Table? {
         let hasNotes = members.contains { !$0.note.isEmpty }
         return Table(
-            ["NAME", "STATE", "RING", "CLIENT", "PEER", "ZONE", ">WEIGHT", "VOTES", "VERSION"]
+            ["NAME", "STATE", "RING", "CLIENT", "PEER", "ZONE", ">WEIGHT", "VOTES"]
+                + (isWide ? ["VERSION"] : [])
                 + (hasNotes ? ["NOTE"] : []), of: members
         ) {
             [
                 $0.name, $0.state, $0.inRing ? "yes" : "no", $0.client, $0.peer, $0.zone,
                 "\($0.weightInForce ?? $0.weight)", $0.voter ? "yes" : "no",
-                $0.version ?? "-",
-            ] + (hasNotes ? [$0.note] : [])
+            ] + (isWide ? [$0.version ?? "-"] : []) + (hasNotes ? [$0.note] : [])
         }
     }
 }

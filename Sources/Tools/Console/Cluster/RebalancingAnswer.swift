@@ -73,7 +73,9 @@ struct RebalancingAnswer: ClusterAnswer {
     /// duration and the drop in hit ratio.
     private var remaining: String {
         let share = percentage(remainingShare)
-        guard !transfers.isEmpty else { return share }
+        guard !transfers.isEmpty else {
+            return handOffs.isEmpty && remainingShare == 0 ? "\(share) (nothing to move)" : share
+        }
         return """
             \(share), \(byteText(remainingBytes)) in about \(Self.time(estimatedS)); \
             any plan must move at least \(byteText(leastBytes)); the hit ratio may drop by \
@@ -94,6 +96,7 @@ struct RebalancingAnswer: ClusterAnswer {
             let time = DateText.text($0.timeUnixS)
             return $0.row("", "", "moved at \(time) UTC: \(printable($0.because))")
         }
+        if now.isEmpty && later.isEmpty && before.isEmpty { return nil }
         return Table(
             ["FROM", "TO", ">ARCS", ">OF THE RING", ">DATA", ">TAKES", "WHY"],
             of: now + later + before

@@ -52,9 +52,20 @@ public struct RestartReport: Report {
 
     /// Restarts the node at `server`, and returns once its heir serves.
     ///
+    /// `confirm` is called first, with a warning, if the restart may lose the node's items.
+    ///
     /// - Throws: ``ConsoleError/restartFailed(server:reason:)`` if the node refuses or gives up.
-    public static func restart(at server: ServerAddress) throws(ConsoleError) -> RestartReport {
+    public static func restart(
+        at server: ServerAddress, confirm: (String) throws(ConsoleError) -> Void = { _ in }
+    ) throws(ConsoleError) -> RestartReport {
         var client = try MemcachedClient(administering: server)
+        if let members = try client.askIfPossible(["members"]),
+            let remedy = try MembersAnswer(json: members, from: server).remedy
+        {
+            try confirm(
+                "a restart may lose the node's items, because its cluster has no majority: "
+                    + printable(remedy))
+        }
         return try follow(ask(["restart"], &client, server), &client, server)
     }
 

@@ -105,7 +105,7 @@ public struct RollingRestart: Report {
 }
 
 extension MembersAnswer {
-    fileprivate init(at server: ServerAddress) throws(ConsoleError) {
+    init(at server: ServerAddress) throws(ConsoleError) {
         var client = try MemcachedClient(administering: server)
         self = try MembersAnswer(json: client.ask(["members"]), from: server)
     }

@@ -29,6 +29,12 @@ public struct StatusReport: Report {
     /// served.
     public var exitCode: Int32 { answer.level == "ok" ? 0 : answer.level == "warning" ? 1 : 2 }
 
+    /// Returns the first warning about a topic, with its advice; nil if there is none.
+    func warning(about topic: String) -> String? {
+        answer.checks.first { $0.topic == topic && $0.level != "ok" }
+            .map { "\($0.finding) \($0.advice)" }
+    }
+
     /// Returns the verdict, and then each finding with its advice.
     public func table(styled: Bool) -> String {
         let lines = answer.checks.flatMap { check -> [(name: String, value: String)] in

@@ -1,7 +1,7 @@
 // Asks what a node's stop would cost, before `kiln leave` or `kiln drain` acts.
 
 /// The items that a cluster would lose if one of its nodes stopped now.
-public struct StopCost: Decodable {
+public struct StopCost: Decodable, Sendable {
     let node: String
     let lostShare: Double
     let reason: String?

@@ -2,7 +2,7 @@
 struct HotKeyRow: Decodable, Equatable, Sendable {
     /// A node that holds a copy, and the reads per second that it serves from the copy.
     struct Holder: Decodable, Equatable, Sendable {
-        let node: String
+        var node: String
         let readsPerS: Double
         /// The holder's name if it is a near node.
         var nearName: String?
@@ -13,7 +13,7 @@ struct HotKeyRow: Decodable, Equatable, Sendable {
     /// The key, percent-encoded by the node if it is not printable.
     let key: String
     /// The node that owns the key.
-    let owner: String
+    var owner: String
     /// The key's classification by the hot-key policy, such as `hot`, `write-hot` or `warm`.
     let state: String
     /// The key's rates per second; ``opsPerS`` may be overestimated by up to ``error``.
@@ -27,7 +27,7 @@ struct HotKeyRow: Decodable, Equatable, Sendable {
     /// The names of the nodes that hold a copy.
     let copies: [String]
     /// The nodes that hold a copy, each with its read rate.
-    let holders: [Holder]?
+    var holders: [Holder]?
     /// The fraction of the key's reads that are served from copies instead of by its owner.
     let benefit: Double?
     /// True if the key is pinned, so that it has copies regardless of its traffic.
@@ -45,6 +45,23 @@ struct HotKeyRow: Decodable, Equatable, Sendable {
 
     /// The value's size with a unit.
     var sizeText: String { valueBytes.map { byteText(Double($0)) } ?? "-" }
+
+    /// Returns the row with the names of its nodes in place of their addresses.
+    func using(_ names: MemberNames) -> HotKeyRow {
+        var row = self
+        row.owner = names[owner]
+        row.holders = holders?.map { $0.using(names) }
+        return row
+    }
+}
+
+extension HotKeyRow.Holder {
+    /// Returns the holder with its name in place of its address.
+    func using(_ names: MemberNames) -> Self {
+        var holder = self
+        holder.node = names[node]
+        return holder
+    }
 }
 
 /// Formats the nodes that hold copies, with their read rates: `n2 1200/s, n3 900/s`.

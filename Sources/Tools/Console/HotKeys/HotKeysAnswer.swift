@@ -2,9 +2,14 @@
 struct HotKeysAnswer: ClusterAnswer {
     let windowMs: Int
     let opsPerS: Double
-    let hotKeys: [HotKeyRow]
+    var hotKeys: [HotKeyRow]
     /// The nodes that did not reply, so their hot keys are missing from the list.
-    let silent: [String]?
+    var silent: [String]?
+
+    mutating func use(_ names: MemberNames) {
+        hotKeys = hotKeys.map { $0.using(names) }
+        silent = silent?.map { names[$0] }
+    }
 
     /// A row per key, the hottest first.
     var rows: Table? {
@@ -15,7 +20,7 @@ struct HotKeysAnswer: ClusterAnswer {
             ], of: hotKeys
         ) { row in
             [
-                "\(row.rank)", row.key, decimal(row.opsPerS, places: 0),
+                "\(row.rank)", listed(row.key), decimal(row.opsPerS, places: 0),
                 decimal(row.error, places: 0), percentage(row.share),
                 decimal(row.readsPerS, places: 0), decimal(row.writesPerS, places: 0),
                 byteText(row.bytesPerS), row.sizeText, row.ttlS.map { "\($0)s" } ?? "-",
@@ -28,7 +33,7 @@ struct HotKeysAnswer: ClusterAnswer {
     func text(after head: [(name: String, value: String)], styled: Bool) -> String {
         let window = decimal(Double(windowMs) / 1000, places: 1)
         var summary =
-            "\(hotKeys.count) keys, \(rateText(opsPerS)) in total, over \(window) s\n"
+            "\(counted(hotKeys.count, "key")), \(rateText(opsPerS)) in total, over \(window) s\n"
         if let silent, !silent.isEmpty {
             summary += "no answer from \(printable(silent.joined(separator: ", ")))\n"
         }

@@ -50,13 +50,17 @@ struct WhyAnswer: ClusterAnswer {
         var lines: [(name: String, value: String)] {
             [
                 (
-                    "heat",
+                    "heat now",
                     "\(percentage(heat)) of a node's load (threshold \(percentage(promoteHeat)))"
                 ),
                 (
                     "rate",
-                    "\(rateText(opsPerS)) (threshold \(rateText(promoteOpsPerS))),"
-                        + " \(byteText(bytesPerS))/s (or \(byteText(promoteBytesPerS))/s)"
+                    "\(decimal(opsPerS, places: 0))/s (threshold \(rateText(promoteOpsPerS)))"
+                ),
+                (
+                    "bytes",
+                    "\(byteText(bytesPerS))/s (threshold \(byteText(promoteBytesPerS))/s;"
+                        + " this or the rate must be reached)"
                 ),
                 ("share", percentage(share)),
                 (
@@ -70,21 +74,24 @@ struct WhyAnswer: ClusterAnswer {
 
     /// The key's state, and the nodes that serve it.
     struct Facts: Decodable, Sendable {
-        let key, owner, mode, state: String
+        let key, mode, state: String
+        var owner: String
         let copies, flaps: Int
         let decisions: [Decision]
         let moved: Move?
         let because, policy, policyPrefix: String?
         let pinnedCopies: Int?
-        let holders: [HotKeyRow.Holder]?
+        var holders: [HotKeyRow.Holder]?
         let benefit, lockFreeShare: Double?
-        let arrivesOnlyAt, advice: String?
+        var arrivesOnlyAt: String?
+        let advice: String?
         let near: Near?
 
         func lines(around traffic: Traffic) -> [(name: String, value: String)] {
             let flapped = flaps > 0 ? ", flapped \(flaps) times" : ""
             var lines = [
-                ("key", printable(key)), ("owner", printable(owner)), ("state", state + flapped),
+                ("key", printable(listed(key))), ("owner", printable(owner)),
+                ("state", state + flapped),
             ]
             if let move = moved {
                 let way = "from \(move.from) to \(move.to): \(move.because)"
@@ -96,7 +103,12 @@ struct WhyAnswer: ClusterAnswer {
             if let copies = pinnedCopies {
                 lines.append(("pinned", "number of copies set to \(copies), regardless of traffic"))
             }
-            if let because { lines.append(("because", printable(because))) }
+            if let because {
+                // The reason may quote a decision, whose figures are those of its own time.
+                let decision = decisions.first { because.hasSuffix($0.reason) }
+                let time = decision.map { " (at \(DateText.text($0.timeUnixS)) UTC)" } ?? ""
+                lines.append(("because", printable(because) + time))
+            }
             lines += traffic.lines + [("served by", "\(copies)")]
             if let holders, !holders.isEmpty {
                 let benefit = percentage(benefit ?? 0)
@@ -117,12 +129,18 @@ struct WhyAnswer: ClusterAnswer {
         }
     }
 
-    private let facts: Facts
+    private var facts: Facts
     private let traffic: Traffic
 
     init(from decoder: any Decoder) throws {
         facts = try Facts(from: decoder)
         traffic = try Traffic(from: decoder)
+    }
+
+    mutating func use(_ names: MemberNames) {
+        facts.owner = names[facts.owner]
+        facts.holders = facts.holders?.map { $0.using(names) }
+        facts.arrivesOnlyAt = facts.arrivesOnlyAt.map { names[$0] }
     }
 
     var heading: [(name: String, value: String)] { facts.lines(around: traffic) }

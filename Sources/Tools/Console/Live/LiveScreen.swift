@@ -19,6 +19,7 @@ struct LiveScreen {
         var drawn = [title(state)]
         if let snapshot = state.snapshot {
             drawn += warning(snapshot.down ?? []) + nodes(snapshot) + nearNodes(snapshot)
+            drawn += advice(snapshot.hotKeyWarning)
         }
         drawn.append("")
         let events = eventLines(state)
@@ -56,47 +57,32 @@ struct LiveScreen {
     ///
     /// The lines take up at most a third of the screen.
     private func nodes(_ snapshot: LiveSnapshot) -> [String] {
-        let shown = snapshot.nodes.filter { $0.near == nil }.prefix(max(1, lines / 3))
-        let nameWidth = min(24, shown.map(\.name.count).max() ?? 0)
-        return shown.map { node in
-            let busy = node.loops.map(\.busy).max() ?? 0
-            let facts =
-                " \(percentage(busy)) busy  \(rateText(node.opsPerS))" + outages(node)
-                + "  hits \(percentage(node.hitRatio))" + oneHop(node)
-                + "  \(byteText(node.bytes))"
-                + " of \(byteText(node.limitBytes))  \(node.connections) conns"
-                + (node.state == "alive" ? "" : "  \(node.state.uppercased())")
-            let name = padded(printable(node.name), to: nameWidth)
-            let width = max(8, min(30, columns - nameWidth - 3 - facts.count))
-            let line = clipped("\(name) [\(bar(busy, width: width))]\(facts)")
-            let needsAttention = busy >= 0.9 || node.owedDeletes ?? 0 > 0
+        let shown = Array(snapshot.nodes.filter { $0.near == nil }.prefix(max(1, lines / 3)))
+        return zip(shown, NodeLines.lines(shown, columns: columns)).map { node, line in
+            let needsAttention = node.busy >= 0.9 || node.owedDeletes ?? 0 > 0
             let colour: Style = node.state != "alive" ? .red : needsAttention ? .yellow : .plain
-            return style(line, colour)
+            return style(clipped(line), colour)
         }
     }
 
-    /// Returns a node's share of one-hop requests, or nothing if it is standalone or has no
-    /// clients.
-    private func oneHop(_ node: LiveSnapshot.Node) -> String {
-        node.oneHopRatio.map { "  one hop \(decimal($0 * 100, places: 0)) %" } ?? ""
+    /// Returns a warning about hot keys, broken into lines that take up at most an eighth of the
+    /// screen.
+    private func advice(_ warning: String?) -> [String] {
+        var wrapped: [String] = []
+        for word in printable(warning ?? "").split(separator: " ") {
+            if let last = wrapped.last, last.count + word.count < columns {
+                wrapped[wrapped.count - 1] += " \(word)"
+            } else {
+                wrapped.append(String(word))
+            }
+        }
+        return wrapped.prefix(lines / 8).map { style(clipped($0), .yellow) }
     }
 
     /// Returns the table of near nodes, which takes up at most a fifth of the screen.
     private func nearNodes(_ snapshot: LiveSnapshot) -> [String] {
         let table = NearTable.lines(snapshot.nodes, limit: max(1, lines / 5)).map(clipped)
         return table.prefix(1).map { style($0, .bold) } + table.dropFirst()
-    }
-
-    /// Returns a node's soft answers and owed deletes, or nothing if it has had none.
-    private func outages(_ node: LiveSnapshot.Node) -> String {
-        let (soft, owed) = (node.softAnswers ?? 0, node.owedDeletes ?? 0)
-        return soft > 0 || owed > 0 ? "  \(soft) soft  \(owed) owed" : ""
-    }
-
-    private func bar(_ share: Double, width: Int) -> String {
-        let filled = max(0, min(width, Int((share * Double(width)).rounded())))
-        return String(repeating: "#", count: filled)
-            + String(repeating: ".", count: width - filled)
     }
 
     private func eventLines(_ state: LiveState) -> [String] {
@@ -158,7 +144,7 @@ struct LiveScreen {
 
     private func detail(_ row: HotKeyRow, trend: [Double]) -> [String] {
         [
-            "  key        \(printable(row.key))",
+            "  key        \(printable(listed(row.key)))",
             "  state      \(row.stateText)",
             "  owner      \(printable(row.owner))",
             "  copies     \(holderText(row.holders ?? []));"
@@ -178,7 +164,7 @@ struct LiveScreen {
 
     private func table(_ state: LiveState, room: Int) -> [String] {
         let rows = state.rows
-        let shown = LiveTable(columns: columns)
+        let shown = LiveTable(columns: columns, keys: rows.map(\.key))
         guard room > 1 else { return [] }
         var drawn = [style(shown.heading, .bold)]
         let first = max(0, min(state.selection - (room - 2), rows.count - (room - 1)))

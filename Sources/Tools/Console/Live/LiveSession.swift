@@ -37,15 +37,16 @@ public struct LiveSession: Sendable {
 
     private func runScreen() throws(ConsoleError) {
         var client: MemcachedClient?
+        var context = Context()
         var state = LiveState(server: address.description)
         // Poll once before switching to the alternate screen, so that an error stays visible, for
         // example if the server is not a Kiln node.
-        state.update(try snapshot(&client))
+        state.update(try snapshot(&client, &context))
         let terminal = try LiveTerminal(styled: Terminal.isStyled)
         var due = now + seconds
         while !state.hasEnded && !terminal.wasToldToEnd {
             if now >= due {
-                do throws(ConsoleError) { state.update(try snapshot(&client)) } catch {
+                do throws(ConsoleError) { state.update(try snapshot(&client, &context)) } catch {
                     state.problem = "\(error)"
                 }
                 due = now + seconds
@@ -59,22 +60,48 @@ public struct LiveSession: Sendable {
     /// The longest wait before signals and the terminal's size are checked again, in seconds.
     private static let longestWait = 0.2
 
+    /// The facts that change slowly, and so are not requested with every poll.
+    private struct Context {
+        /// The interval at which they are requested, in seconds.
+        static let seconds = 3.0
+
+        var names = MemberNames()
+        var hotKeyWarning: String?
+        var due = -Double.infinity
+    }
+
     /// Polls the node, reconnecting after an error.
-    private func snapshot(_ client: inout MemcachedClient?) throws(ConsoleError) -> LiveSnapshot {
-        var answer: [UInt8] = []
-        do throws(ConsoleError) {
-            if client == nil { client = try MemcachedClient(to: address) }
-            answer = try client?.ask(["top", "n=\(keys)"]) ?? []
-        } catch {
-            client = nil
-            throw error
+    private func snapshot(
+        _ client: inout MemcachedClient?, _ context: inout Context
+    ) throws(ConsoleError) -> LiveSnapshot {
+        var connected: MemcachedClient
+        if let open = client.take() {
+            connected = open
+        } else {
+            connected = try MemcachedClient(to: address)
         }
+        let answer = try connected.ask(["top", "n=\(keys)"])
+        if now >= context.due { context = try self.context(&connected) }
+        client = consume connected
         do throws(JSONProblem) {
             try checkVersion(of: answer)
-            return try LiveSnapshot(json: answer)
+            var snapshot = try LiveSnapshot(json: answer)
+            snapshot.use(context.names)
+            snapshot.hotKeyWarning = context.hotKeyWarning
+            return snapshot
         } catch {
             throw .unexpectedReply(server: address.description, reply: "\(error)")
         }
+    }
+
+    private func context(_ client: inout MemcachedClient) throws(ConsoleError) -> Context {
+        var context = Context(names: try MemberNames(asking: &client, at: address))
+        if let status = try client.askIfPossible(["status"]) {
+            let report = try StatusReport(status, from: address, options: "")
+            context.hotKeyWarning = report.warning(about: "hot-keys")
+        }
+        context.due = now + Context.seconds
+        return context
     }
 
     private var now: Double { Double(monotonicNanoseconds()) / 1e9 }

@@ -8,7 +8,8 @@ struct LiveSnapshot: Decodable, Equatable, Sendable {
         }
 
         /// The node's name and its state, which is `alive` or `silent` (not responding).
-        let name, state: String
+        var name: String
+        let state: String
         /// The operations per second during the measuring window.
         let opsPerS: Double
         /// The node's hit ratio, 0 through 1; nil if there were no reads.
@@ -48,11 +49,19 @@ struct LiveSnapshot: Decodable, Equatable, Sendable {
     let windowMs: Int
     /// The time of the answer, in seconds since 1970.
     let timeUnixS: Int64
-    let nodes: [Node]
+    var nodes: [Node]
     /// The hot keys, the hottest first.
-    let hotKeys: [HotKeyRow]
+    var hotKeys: [HotKeyRow]
     /// The latest events, the newest first.
     let events: [ClusterEvent]
     /// The members that are down; nil if the answering node runs an older release.
     var down: [DownMember]?
+    /// The warning of `kiln status` about hot keys, which the caller adds; nil if there is none.
+    var hotKeyWarning: String?
+
+    /// Replaces the addresses of nodes with their names.
+    mutating func use(_ names: MemberNames) {
+        for index in nodes.indices { nodes[index].name = names[nodes[index].name] }
+        hotKeys = hotKeys.map { $0.using(names) }
+    }
 }

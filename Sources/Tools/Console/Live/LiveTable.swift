@@ -42,10 +42,14 @@ struct LiveTable {
     ]
 
     /// Chooses the columns for a terminal of `columns` cells.
-    init(columns: Int) {
+    ///
+    /// Columns are dropped until the longest of `keys` fits, or has half of the terminal.
+    init(columns: Int, keys: [String]) {
+        let longest = keys.map { listed($0).count }.max() ?? 0
+        let wanted = max(Self.leastKeyWidth, min(longest, columns / 2))
         var chosen = Self.all
         func used() -> Int { chosen.reduce(0) { $0 + $1.width + 1 } }
-        while columns - used() < Self.leastKeyWidth,
+        while columns - used() < wanted,
             let last = chosen.indices.max(by: { chosen[$0].rank < chosen[$1].rank }),
             chosen[last].rank > 0
         {
@@ -62,22 +66,25 @@ struct LiveTable {
 
     /// Returns the table line for one hot key.
     func line(_ row: HotKeyRow, trend: [Double]) -> String {
-        line(key: printable(row.key)) { $0.text(row, trend) }
+        line(key: printable(listed(row.key))) { $0.text(row, trend) }
     }
 
     /// Builds a table line, inserting `key` as the second column.
     private func line(key: String, _ cell: (Column) -> String) -> String {
         var text = ""
         for (index, column) in chosen.enumerated() {
-            text += Self.set(cell(column), column.width, column.isRight)
+            text += Self.set(cell(column), column.width, isRight: column.isRight)
             if index < chosen.count - 1 { text += " " }
-            if index == 0 { text += Self.set(key, keyWidth, false) + " " }
+            if index == 0 { text += Self.set(key, keyWidth, isRight: false) + " " }
         }
         return text
     }
 
-    private static func set(_ text: String, _ width: Int, _ isRight: Bool) -> String {
-        guard text.count <= width else { return String(text.prefix(width - 1)) + "~" }
+    /// Pads `text` to `width` cells, or cuts out its middle, because keys often differ at the end.
+    static func set(_ text: String, _ width: Int, isRight: Bool) -> String {
+        guard text.count <= width else {
+            return "\(text.prefix((width - 1) / 2))~\(text.suffix(width / 2))"
+        }
         let space = String(repeating: " ", count: width - text.count)
         return isRight ? space + text : text + space
     }

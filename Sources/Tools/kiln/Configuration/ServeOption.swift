@@ -116,7 +116,8 @@ extension ServeOption {
         guard !word.isEmpty else { return nil }
         return all.first { $0.letter == word }
             ?? misspelled(word)
-            ?? all.first { $0.name.hasPrefix(word) || $0.name.hasSuffix("-\(word)") }
+            ?? all.first { $0.name.hasPrefix(word) }
+            ?? all.first { $0.name.hasSuffix("-\(word)") }
     }
 
     /// Returns the option whose name is `word` with one or two typing errors.

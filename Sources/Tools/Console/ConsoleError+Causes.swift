@@ -1,0 +1,84 @@
+// Finds the likely cause of a failed command, and says what to do about it.
+import ToolClient
+
+extension ConsoleError {
+    /// The peer port of a node with the default settings.
+    private static let usualPeerPort = 21_211
+    /// Parts of OpenSSL's reasons for a certificate whose authority is not trusted.
+    private static let untrusted = ["self-signed", "self signed", "local issuer"]
+
+    /// Returns this error with better advice, if the address or the server's state gives any.
+    ///
+    /// - Parameters:
+    ///   - address: The server that the command asked; it may be asked for its members.
+    ///   - command: The command's name, such as `why`.
+    /// - Returns: An error with the same exit code.
+    public func explained(at address: ServerAddress, command: String) -> ConsoleError {
+        let text: String? =
+            switch self {
+            case .refused(let server, let reply):
+                Self.cause(of: reply, address, command).map {
+                    "\(printable(server)) refused: \($0)"
+                }
+            case .cannotConnect(address.description, let reason):
+                Self.advice(on: reason, address).map {
+                    "cannot connect to \(printable(address.description)) (\(reason)): \($0)"
+                }
+            case .connectionLost(address.description, let reason):
+                Self.advice(on: reason, address).map {
+                    "lost the connection to \(printable(address.description)) (\(reason)): \($0)"
+                }
+            default: nil
+            }
+        return text.map { .explained(self, text: $0) } ?? self
+    }
+
+    /// Says what to try after a connection has failed for `reason`.
+    private static func advice(on reason: String, _ address: ServerAddress) -> String? {
+        if untrusted.contains(where: { reason.contains($0) }) {
+            return "give --ca-file with the certificate of the authority, or with the node's own"
+        }
+        let wasClosed = ["by the server", "disconnected", "reset"].contains { reason.contains($0) }
+        guard wasClosed, case .network(_, let port) = address.target.location else { return nil }
+        if port == usualPeerPort {
+            return "\(port) is the default peer port, which only nodes use; give the client port,"
+                + " \(ServerAddress.defaultPort) by default"
+        }
+        guard address.security.tls == nil else { return nil }
+        return "give --tls or --ca-file if the node requires TLS, and its client port if this is"
+            + " its peer port; otherwise check the node's log"
+    }
+
+    /// Returns the cause of an error reply; nil if nothing more is known.
+    private static func cause(
+        of reply: String, _ address: ServerAddress, _ command: String
+    ) -> String? {
+        if reply.hasSuffix("this user may not do that") { return rights(for: command) }
+        if reply.hasSuffix("there is no member of that name"), let view = members(at: address) {
+            return "there is no member of that name; the members are "
+                + printable(view.members.map(\.name).joined(separator: ", "))
+        }
+        let isOutage =
+            reply == "NOT_STORED" || reply.hasSuffix("owner unreachable")
+            || reply.hasSuffix("no serve lease")
+        guard isOutage, let remedy = members(at: address)?.remedy else { return nil }
+        return "\(printable(reply)); the key's owner is unreachable, and the cluster has lost its"
+            + " majority: \(printable(remedy))"
+    }
+
+    /// Asks for the members; nil on any failure, which leaves the first error as it is.
+    private static func members(at address: ServerAddress) -> MembersAnswer? {
+        try? MembersAnswer(at: address)
+    }
+
+    /// Says which rights a command needs.
+    private static func rights(for command: String) -> String {
+        let own = [
+            "get": "read", "set": "write", "lock": "write", "delete": "delete", "flush": "flush",
+        ]
+        let need =
+            own[command].map { "the right \($0), and keys within the account's prefix, if any" }
+            ?? "the right stats, and an account without a prefix"
+        return "this user may not do that; `kiln \(printable(command))` needs \(need)"
+    }
+}
