@@ -207,7 +207,7 @@ def main() -> None:
         {options.seconds} s. Times are in milliseconds (median / p99 / p99.9 / longest), each from the worst run.""",
         """- `spared`: faults hit only the three nodes without clients. The cluster has `--outage-answers errors`, so the
         acknowledged writes show the wait for copies. By default, a write to a dead or paused owner
-        [can also wait for the takeover](../../docs/using/outages.md#late-answers).
+        [can also wait for the takeover](../../docs/reference/soft-answers.md#late-answers).
         - `anywhere`: faults also hit the clients' own nodes. The cluster has the default settings.""",
         text,
     ], verdicts)

@@ -40,7 +40,7 @@ def test_the_example_of_a_file_of_settings_is_good(tmp_path: Path) -> None:
     assert ": 5 settings, all valid" in done.stdout
 
 
-FOLDERS = ["", "docs/**", "Benchmarks", "Benchmarks/Results"]
+FOLDERS = ["", "docs/**", "Benchmarks", "Benchmarks/Results", "Tests"]
 PAGES = [page for folder in FOLDERS for page in sorted(REPOSITORY.glob(str(Path(folder, "*.md"))))]
 
 
@@ -104,3 +104,8 @@ def test_the_chart_and_the_change_log_have_the_current_version() -> None:
     (version,) = re.findall(r'current = "(.*)"', (REPOSITORY / "Sources/Node/NodeTransport/KilnVersion.swift").read_text())
     assert f"\nversion: {version}\n" in (REPOSITORY / "docker/helm/kiln/Chart.yaml").read_text()
     assert version in re.findall(r"(?m)^## (\S+)", (REPOSITORY / "CHANGELOG.md").read_text())
+
+
+def test_the_manual_stays_short() -> None:
+    """The limit is the length of the manual of 0.2.0."""
+    assert sum(len(page.read_text().split()) for page in REPOSITORY.glob("docs/**/*.md")) < 63_500

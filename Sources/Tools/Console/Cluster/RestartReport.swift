@@ -199,7 +199,7 @@ public struct RestartReport: Report {
         if status.late == true { return "it came back so late that the cluster counted a crash" }
         guard status.items == "lost" else { return nil }
         guard status.closedConnections ?? 0 > 0 else { return "it came back without its items" }
-        return "it closed connections and came back without its items (a cluster forgets them if"
+        return "it closed connections and came back without its items (a cluster discards them if"
             + " clients may have dropped writes, unless `kiln after-outage` is keep)"
     }
 
