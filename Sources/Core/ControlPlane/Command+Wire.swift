@@ -41,6 +41,11 @@ extension Command {
         case .followMode(let mode):
             writer.message(field: 4) { _ in }
             writer.presentVarint(UInt64(mode.rawValue), field: 17)
+        // Older releases cannot decode the next two and stop, because they would lose items.
+        case .backUp(let added, let removed):
+            writer.part(BackupChange(added: added, removed: removed), field: 36)
+        case .backup(let report, let owner):
+            writer.part(WrittenBackupReport(owner: owner, report: report), field: 37)
         // Older releases cannot decode the next three and stop, because they could not find owners.
         case .follow(let function, let homes):
             writer.part(Followed(function: function, homes: homes), field: 18)
@@ -117,6 +122,8 @@ extension Command {
                 let routing = UInt8(exactly: try reader.varint(field)).flatMap(ClientRouting.init)
                 aside = .clientRouting(routing ?? .unknown)
             case 35: aside = .retire(NodeID(try reader.fixed64(field)))
+            case 36: command = (try reader.part(field) as BackupChange).command
+            case 37: command = (try reader.part(field) as WrittenBackupReport).command
             case 50: command = .pin(try reader.part(field))
             case 51: command = .unpin(try reader.bytes(field, limit: Pin.keyBytes))
             case 55:
@@ -176,6 +183,34 @@ private struct Flush: ProtobufMessage {
     }
 
     var command: Command { .flushPrefixes(prefixes, sweptThrough: sweptThrough) }
+}
+
+private struct BackupChange: ProtobufMessage {
+    static var blank: BackupChange { BackupChange(added: [], removed: []) }
+
+    var added, removed: [[UInt8]]
+
+    mutating func visit(_ fields: inout ProtobufFields) throws(ProtobufError) {
+        try fields.bytes(1, &added, limit: BackupList.limit, length: BackupList.prefixLimit)
+        try fields.bytes(2, &removed, limit: BackupList.limit, length: BackupList.prefixLimit)
+    }
+
+    var command: Command { .backUp(adding: added, removing: removed) }
+}
+
+private struct WrittenBackupReport: ProtobufMessage {
+    static var blank: Self { Self(owner: NodeID(0), report: BackupReport(id: 0, .complete)) }
+
+    var owner: NodeID
+    var report: BackupReport
+
+    mutating func visit(_ fields: inout ProtobufFields) throws(ProtobufError) {
+        try fields.id(1, &owner)
+        try fields.varint(2, &report.id)
+        try fields.code(3, &report.status)
+    }
+
+    var command: Command { .backup(report, of: owner) }
 }
 
 private struct Followed: ProtobufMessage {

@@ -36,6 +36,10 @@ public enum Command: Equatable, Sendable {
     ///
     /// The node `hidingAt` has reopened it, and hides all older values from then on.
     case forgetItems(ClientAddress, AfterOutage, hidingAt: NodeID? = nil)
+    /// Changes the prefixes of the keys that are backed up.
+    case backUp(adding: [[UInt8]], removing: [[UInt8]])
+    /// Records that an owner's backup is complete, or gives the owner another backup node.
+    case backup(BackupReport, of: NodeID)
     /// Records how clients choose a node, without a new epoch.
     case clientRouting(ClientRouting)
     /// Records that an operator is removing a member for good, without a new epoch.

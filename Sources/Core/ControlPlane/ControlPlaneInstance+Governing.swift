@@ -191,7 +191,11 @@ extension ControlPlaneInstance {
 
     /// Returns true if a node's release is too old for it to be a member.
     func isTooOld(_ known: SWIMInstance.Member) -> Bool {
-        known.metadata.protocolVersion < settings.release.oldestVersion
+        let (release, hasBackups) = (
+            settings.release, state.topology?.ring.backups.isEmpty == false
+        )
+        return known.metadata.protocolVersion
+            < (hasBackups ? release.backupsVersion : release.oldestVersion)
     }
 
     /// Returns true if every member's release has the feature of a protocol version.

@@ -51,6 +51,8 @@ public struct ControlPlaneInstance: Sendable {
         /// The progress of a hand-off on this node, which the caller must repeat every 200 ms until
         /// the routing table changes.
         case handOff(HandOffReport)
+        /// The state of this node's backup, which the caller repeats while it applies.
+        case backup(BackupReport)
         /// All shards have completed the restamping of this epoch, which a crossing waits for.
         case itemsRestamped(epoch: UInt64)
         /// A client's or operator's request; answered by ``Effect/answered(ticket:_:)``.
@@ -135,7 +137,7 @@ public struct ControlPlaneInstance: Sendable {
     /// The steps by which this server loses and regains its vote with its disk.
     var trust = DiskTrust()
     /// The index of the last entry applied to ``state``.
-    var appliedIndex: UInt64
+    public internal(set) var appliedIndex: UInt64
     /// The last reported status of each member.
     var reportedMembers: [NodeID: ToldMember] = [:]
     /// The part of the log that predates this process; nil once it is applied.
@@ -286,6 +288,7 @@ public struct ControlPlaneInstance: Sendable {
         case .heatCounted(let operations, let arcs):
             report(operations, arcs, at: now, &effects)
         case .handOff(let news): report(news, at: now, &effects)
+        case .backup(let news): report(news, at: now, &effects)
         case .itemsRestamped(let epoch): itemsRestamped(epoch, at: now, &effects)
         case .request(let request, let ticket):
             take(request, ticket, at: now, &effects)

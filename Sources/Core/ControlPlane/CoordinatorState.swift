@@ -22,6 +22,8 @@ public struct CoordinatorState: Equatable, Sendable {
     public private(set) var locks = LockTable()
     /// The client addresses of removed members and of their successors.
     public private(set) var addresses = AddressBook()
+    /// The backups that are complete.
+    public private(set) var backups = BackupProgress()
 
     /// Creates the empty state of a node without a cluster.
     public init() {}
@@ -41,7 +43,9 @@ public struct CoordinatorState: Equatable, Sendable {
         guard let topology else { return .unchanged(.noCluster) }
         if let outcome = applyBesideTable(command, topology.epoch) { return outcome }
         do throws(PlacementError) {
-            guard let next = try topology.after(command) else { return .unchanged(.outdated) }
+            guard let next = try topology.after(command)?.reviewingBackups(after: topology) else {
+                return .unchanged(.outdated)
+            }
             self.topology = next
             addresses.note(command, topology)
             operatorOverrides.forget { next.isMember($0.member, bootID: $0.bootID) }
@@ -91,6 +95,9 @@ public struct CoordinatorState: Equatable, Sendable {
         case .clientRouting(let routing) where topology?.followMode != .off:
             addresses.routing = routing
         case .retire(let node): addresses.retire(node)
+        case .backup(let report, let owner) where report.status == .complete:
+            let isCurrent = topology.map { backups.complete(report.id, of: owner, $0) }
+            reason = isCurrent == true ? nil : .outdated
         default: return nil
         }
         return reason.map { .unchanged($0) } ?? .changed(epoch: epoch)
@@ -131,6 +138,8 @@ extension Topology {
             let next = try AddressKeys(of: address.member, in: self)
                 .forgetting(setting, mayReturn: !address.isOpen)
             return node.map(next.hidingOlderValues) ?? next
+        case .backUp(let added, let removed): return try backingUp(adding: added, removing: removed)
+        case .backup(let report, let owner): return try replacingBackup(report.id, of: owner)
         case .split(let mark): return try split(at: mark)
         case .arrange(let change): return try arranged(change)
         case .replicate(let mark, let replicas): return try replicating(mark, on: replicas)
@@ -153,15 +162,6 @@ extension Topology {
         }
         return members.filter { $0.id != member.id } + [member]
     }
-
-    /// Returns placement overrides that keep the remaining members' arcs from moving when the
-    /// member list changes.
-    ///
-    /// If too many overrides would be needed, this returns the current ones.
-    private func keepingOwners(_ members: [Member]) throws(PlacementError) -> [Override] {
-        let kept = try OverridePlan(self, members: members).overrides
-        return kept.count <= Topology.overrideLimit ? kept : overrides
-    }
 }
 
 // In Protobuf's wire format; the schema is CoordinatorState in proto/control.proto.
@@ -174,6 +174,7 @@ extension CoordinatorState {
         for address in addresses.entries { writer.part(address, field: 32) }
         writer.varint(UInt64(addresses.routing.rawValue), field: 34)
         for node in addresses.retired { writer.presentFixed64(node.value, field: 35) }
+        for entry in backups.entries { writer.part(entry, field: 36) }
         for pin in pins.pins { writer.part(pin, field: 50) }
         for change in operatorOverrides.changes {
             writer.part(WrittenOverride(change), field: 55)
@@ -206,6 +207,10 @@ extension CoordinatorState {
                     let code = UInt8(exactly: try reader.varint(field))
                     addresses.routing = code.flatMap(ClientRouting.init) ?? .unknown
                 case 35: addresses.retire(NodeID(try reader.fixed64(field)))
+                case 36:
+                    try reader.expectRoom(
+                        in: backups.entries.count, limit: HashRing.memberLimit, field)
+                    backups.entries.append(try reader.part(field))
                 // Invalid pins and overrides are dropped.
                 case 50: _ = pins.set(try reader.part(field))
                 case 55:

@@ -27,6 +27,8 @@ public enum Request: Equatable, Sendable {
     case afterOutage(AfterOutage)
     /// Record how clients choose a node; every member must support address bounds.
     case clientRouting(ClientRouting)
+    /// Change the prefixes of the keys that are backed up.
+    case backUp(adding: [[UInt8]], removing: [[UInt8]])
     /// Record that an operator is removing this node for good.
     case retire
     /// Set the replicas of one of this node's arcs; an empty list removes them.
@@ -70,6 +72,8 @@ public enum Answer: Equatable, Sendable {
         case noCluster
         /// The follow mode is not `on`, or the placement is one that never follows the clients.
         case notFollowing
+        /// A member runs a release without this feature.
+        case olderRelease
     }
 }
 
@@ -81,6 +85,8 @@ enum Purpose: Equatable, Sendable {
     case flushes([UInt64])
     /// A change initiated by the leader.
     case governing
+    /// A report on this node's backup.
+    case backup
     /// This node's graceful departure.
     case leaving
 }

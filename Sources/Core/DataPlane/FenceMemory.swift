@@ -7,6 +7,9 @@ import Placement
 
 /// A bounded map from each key written with a fencing token to its highest token.
 struct FenceMemory {
+    /// False if outdated tokens are accepted, as in some tests.
+    var isChecked = true
+
     /// The maximum number of keys remembered, which takes 64 KiB per shard.
     static let limit = 4_096
 

@@ -86,8 +86,8 @@ struct Purge {
     /// The highest epoch among the new versions of the items that survive the purge.
     var keptEpoch: UInt64 { kept?.latestEpoch ?? 0 }
 
-    /// Scans the next batch of buckets.
-    mutating func step(_ store: inout Store, at now: Instant) {
+    /// Scans the next batch of buckets, and leaves the items that are backups under `plan`.
+    mutating func step(_ store: inout Store, sparing plan: BackupPlan? = nil, at now: Instant) {
         guard !isDone else { return }
         let last = min(store.scanEnd, bucket + Self.bucketsPerStep)
         var leaving: [Item] = []
@@ -98,6 +98,7 @@ struct Purge {
             let hash = KeyHash(of: key.bytes)
             guard arcs.contains(key.bytes, hash) else { return true }
             if let bound, item.attributes.version >= bound { return true }
+            if plan?.keeps(item.attributes.version, key.bytes, hash) == true { return true }
             if let version = kept?.version(of: item, key.bytes, hash) {
                 staying.append((Array(key), version))
             } else {

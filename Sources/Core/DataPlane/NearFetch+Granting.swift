@@ -25,6 +25,9 @@ extension NearFetch {
         effects: inout [InvalidationRounds.Effect]
     ) {
         let hash = grant.hash
+        guard shard.backups.source.awaitedChange(of: hash) == nil else {
+            return grant.refusal = .changing
+        }
         let item = shard.store.find(key.span.bytes, hash, now)
         if let item {
             let attributes = shard.store.attributes(of: item)

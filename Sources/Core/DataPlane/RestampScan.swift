@@ -53,8 +53,10 @@ public struct RestampScan {
             return
         }
         var attributes = item.attributes
-        // Copies show the old CAS, and a fill lease has it as its token.
-        if attributes.state.isLeased || shard.rounds.isKept(hash) {
+        // Copies and backups show the old CAS, and a fill lease has it as its token.
+        if attributes.state.isLeased || shard.rounds.isKept(hash)
+            || shard.backups.source.covers(key, hash)
+        {
             attributes.clientCAS = attributes.cas
         }
         attributes.version = attributes.version.renewed(in: shard.epoch)

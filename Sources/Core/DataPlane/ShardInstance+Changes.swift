@@ -10,10 +10,12 @@ import Storage
 extension ShardInstance {
     /// True if changed keys must be recorded.
     private var recordsChanges: Bool {
-        @inline(__always) mutating get { isHandingOff || changes.isActive }
+        @inline(__always) mutating get {
+            isHandingOff || changes.isActive || backups.source.isActive
+        }
     }
 
-    /// Reports a possible change of a key to its fill lease, to hand-offs and to returning nodes.
+    /// Reports a possible change of a key to its fill lease, hand-offs, backup and returning nodes.
     @inline(__always)
     mutating func didChange(_ key: RawSpan, _ hash: KeyHash, _ now: Moment) {
         if fills.isActive { reviewFill(key, hash, now) }
@@ -51,6 +53,7 @@ extension ShardInstance {
     private mutating func recordChange(_ key: RawSpan, _ hash: KeyHash) {
         changes.record(hash)
         store.noteChange(hash)
+        backups.source.recordChange(key, hash)
         for place in handOffs.indices where handOffs[place].arcs.contains(key, hash) {
             handOffs[place].recordChange(key)
         }

@@ -19,6 +19,7 @@ extension ShardInstance {
         _ sessions: borrowing ReadSessions, at now: Instant, notBefore: Version
     ) -> CoherenceMessage.Item? {
         guard sessions.mayKeep(holder, session: fetch.session, at: now),
+            backups.source.awaitedChange(of: hash) == nil,
             let item = store.find(
                 fetch.key.span.bytes, hash: hash, at: now, notBefore: notBefore)
         else { return nil }
@@ -165,6 +166,7 @@ extension ShardInstance {
         _ copy: CoherenceMessage.Copy, _ hash: KeyHash, at now: ClockReading
     ) {
         guard let item = copy.item, !isBeingReceived(copy.key.span.bytes, hash),
+            backups.sink.plan?.bound(ofKept: copy.key.span.bytes, hash) == nil,
             var attributes = attributes(ofCopy: item, copy.key.span.bytes)
         else {
             return remoteCopies.refuse(hash, fetch: copy.number, at: now.instant)

@@ -124,13 +124,7 @@ extension ShardInstance {
         _ attributes: ItemAttributes, _ key: RawSpan, _ hash: KeyHash, _ sink: HandOffSink
     ) -> ItemAttributes? {
         let version = attributes.version
-        let isAhead = version >= Version(epoch: epoch, counter: Version.counterLimit)
-        guard isAhead || store.isFlushed(key, version) else {
-            if version > Version(epoch: epoch, counter: counter) {
-                versions.counter = version.value & (1 << Version.counterBits - 1)
-            }
-            return attributes
-        }
+        if keepsVersion(version, of: key) { return attributes }
         // An item that was already invalid at the source must not become valid with a new version.
         guard version >= max(sink.minVersion(key, hash), store.minVersion) else { return nil }
         var adjusted = attributes
@@ -141,6 +135,17 @@ extension ShardInstance {
         }
         adjusted.version = version.renewed(in: epoch)
         return store.isFlushed(key, adjusted.version) ? nil : adjusted
+    }
+
+    /// Returns true if another node's item can be stored with its version, and raises the counter
+    /// to it.
+    mutating func keepsVersion(_ version: Version, of key: RawSpan) -> Bool {
+        let isAhead = version >= Version(epoch: epoch, counter: Version.counterLimit)
+        guard !isAhead, !store.isFlushed(key, version) else { return false }
+        if version > Version(epoch: epoch, counter: counter) {
+            versions.counter = version.value & (1 << Version.counterBits - 1)
+        }
+        return true
     }
 
     /// Does a bounded amount of maintenance; see ``Storage/Store/maintain(at:)``.

@@ -79,7 +79,8 @@ extension ShardInstance {
 
     /// Returns true once so little remains to be sent that ownership of the arcs can be switched.
     public mutating func isCaughtUp(_ id: UInt64) -> Bool {
-        place(of: id).map { handOffs[$0].isCaughtUp } ?? false
+        // Replies that wait for the arcs' backup must be released while this node owns the arcs.
+        !backups.source.isChanging && place(of: id).map { handOffs[$0].isCaughtUp } ?? false
     }
 
     /// Returns true while the keys of a hand-off change faster than they are sent.
@@ -225,7 +226,7 @@ extension ShardInstance {
         return true
     }
 
-    private mutating func receive(
+    mutating func receive(
         _ element: HandOffElement, _ attributes: ItemAttributes, _ key: RawSpan, _ hash: KeyHash,
         _ value: RawSpan, at now: Instant
     ) {
@@ -240,7 +241,7 @@ extension ShardInstance {
         }
     }
 
-    private mutating func drop(_ key: RawSpan, _ hash: KeyHash, at now: Instant) {
+    mutating func drop(_ key: RawSpan, _ hash: KeyHash, at now: Instant) {
         if let item = store.find(key, hash: hash, at: now, notBefore: .lowest) {
             store.remove(item)
         }
@@ -275,7 +276,7 @@ extension ShardInstance {
             return true
         }
         guard !cleanings.isEmpty else { return false }
-        cleanings[0].step(&store, at: now)
+        cleanings[0].step(&store, sparing: backups.sink.plan, at: now)
         if cleanings[0].isDone { cleanings.removeFirst() }
         return true
     }

@@ -24,12 +24,12 @@ public struct ItemSnapshot: Sendable {
 extension ShardInstance {
     /// Returns a snapshot of an item; nil if its reads need the shard.
     ///
-    /// They do if the item is stale or being filled, or if a client watches the reads.
+    /// They do if the item is stale, being filled or unconfirmed, or if a client watches the reads.
     public mutating func snapshot(
         _ key: RawSpan, _ hash: KeyHash, at now: Moment, _ budget: SnapshotBudget,
         lease: (session: UInt64, owner: Int32) = (0, 0)
     ) -> ItemSnapshot? {
-        guard !watching.contains(.fetchers),
+        guard !watching.contains(.fetchers), backups.source.awaitedChange(of: hash) == nil,
             let item = store.find(key, hash, now),
             case let attributes = item.attributes, attributes.state.isSubset(of: .binaryKey),
             let snapshot = store.snapshot(of: item, hash: hash, budget)

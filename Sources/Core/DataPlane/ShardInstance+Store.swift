@@ -149,7 +149,7 @@ extension ShardInstance {
                 store.attributes(of: $0).fence
             } ?? 0
         let highest = max(own, fences.highest(hash.value, isOnItem: own > 0))
-        guard token >= highest || !checksFences else { return false }
+        guard token >= highest || !fences.isChecked else { return false }
         fences.record(hash.value, token)
         return true
     }

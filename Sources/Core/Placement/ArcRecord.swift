@@ -20,6 +20,10 @@ public struct ArcRecord: Hashable, Sendable, Marked {
     /// An item with a lower version is a miss, because it was stored under an earlier owner or
     /// before a flush.
     public var minVersion: Version
+    /// The lowest valid version of chosen keys, if it is below ``minVersion``.
+    ///
+    /// Their items stay valid when a backup node takes over, and when the others are forgotten.
+    public var minChosenVersion: Version?
 
     /// Creates a record.
     public init(_ mark: ArcMark, epoch: UInt64, minVersion: Version) {
@@ -33,8 +37,38 @@ public struct ArcRecord: Hashable, Sendable, Marked {
         self.init(mark, epoch: epoch, minVersion: Version(epoch: epoch, counter: 0))
     }
 
+    /// The lowest version that is valid for any key of the arc.
+    var lowestVersion: Version { minChosenVersion ?? minVersion }
+
+    /// Returns the lowest version that counts on the node that backs up the arc.
+    func bound(in backup: Backup) -> Version {
+        Version(epoch: max(epoch, backup.since), counter: 0)
+    }
+
+    /// Returns a record with the same minimum versions, for another mark and perhaps a new epoch.
+    func moved(to mark: ArcMark, epoch: UInt64? = nil) -> ArcRecord {
+        var record = self
+        (record.mark, record.epoch) = (mark, epoch ?? self.epoch)
+        return record
+    }
+
+    /// Returns the record of the arc after its backup node has taken it over in `epoch`.
+    func promoted(_ backup: Backup, in epoch: UInt64) -> ArcRecord {
+        var record = ArcRecord(mark, startingAt: epoch)
+        record.minChosenVersion = max(lowestVersion, bound(in: backup))
+        return record
+    }
+
+    /// Raises the epoch and both minimum versions to at least those of `other`.
+    mutating func raise(to other: ArcRecord) {
+        let lowest = max(lowestVersion, other.lowestVersion)
+        (epoch, minVersion) = (max(epoch, other.epoch), max(minVersion, other.minVersion))
+        minChosenVersion = lowest < minVersion ? lowest : nil
+    }
+
     /// Returns true if the two records are equal apart from their marks.
     func agrees(with other: ArcRecord) -> Bool {
         epoch == other.epoch && minVersion == other.minVersion
+            && minChosenVersion == other.minChosenVersion
     }
 }

@@ -53,6 +53,10 @@ public enum PlacementError: Error, Equatable, Sendable {
     case foreignMark(ArcMark)
     /// A hand-off involves a node that is not a member, or its arcs are invalid.
     case invalidHandOff(id: UInt64)
+    /// A backup involves a node that is not a member, or a future epoch.
+    case invalidBackup(id: UInt64)
+    /// The list of backed-up keys has too many prefixes, or one that is longer than a key.
+    case tooManyBackupPrefixes(limit: Int)
     /// There are more hand-offs than members.
     case tooManyHandOffs(count: Int, limit: Int)
     /// A table has too many hot keys.
@@ -120,6 +124,9 @@ extension PlacementError: CustomStringConvertible {
         case .duplicateMark(let mark): "duplicate entries for the arc at \(mark)"
         case .foreignMark(let mark): "\(mark) does not identify an arc in this kind of ring"
         case .invalidHandOff(let id): "hand-off \(id) is inconsistent with the routing table"
+        case .invalidBackup(let id): "backup \(id) is inconsistent with the routing table"
+        case .tooManyBackupPrefixes(let limit):
+            "at most \(limit) prefixes can be backed up, and none may be longer than a key"
         case .tooManyHandOffs(let count, let limit):
             "too many hand-offs: \(count) for \(limit) members"
         case .tooManyHotKeys(let count, let limit):

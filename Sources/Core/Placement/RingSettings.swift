@@ -46,6 +46,8 @@ public struct RingSettings: Hashable, Sendable {
     ///
     /// Operators can change this later. It is `keep` in clusters that an older release created.
     public var afterOutage = AfterOutage.keep
+    /// The keys that are backed up; operators can change this later.
+    public var backups = BackupList()
 
     /// Creates settings.
     public init(
@@ -73,6 +75,7 @@ public struct RingSettings: Hashable, Sendable {
         guard (1...Self.virtualNodeLimit).contains(virtualNodes) else {
             throw .virtualNodesOutOfRange(count: virtualNodes, limit: Self.virtualNodeLimit)
         }
+        guard backups.isValid else { throw .tooManyBackupPrefixes(limit: BackupList.limit) }
         guard placement.mayFollow || following == nil else {
             throw .invalidRule("only a cluster with xxh3 placement can follow its clients")
         }

@@ -58,6 +58,8 @@ public struct RoutingTable: Sendable {
     /// The ID of the hand-off for which this node awaits the previous owner's last writes, or 0 if
     /// there is none.
     @usableFromInline let awaitedHandOff: UInt64
+    @usableFromInline let backups: BackupRoutes?
+    let moving: MovingArcs?
     let ranges: RangeMap
     @usableFromInline let records: [Record]
     let marks: [ArcMark]
@@ -85,6 +87,7 @@ public struct RoutingTable: Sendable {
         slots = Self.slots(layout)
         index = PointIndex(layout.positions)
         ranges = RangeMap(checked: layout.boundaries)
+        (backups, moving) = (BackupRoutes(topology), MovingArcs(topology))
         let awaited = topology.handOffs.first { $0.phase == .switched && $0.target == own }
         awaitedHandOff = awaited?.id ?? 0
         let awaitedArcs = Set(awaited.map { $0.arcs.flatMap { layout.indices(in: $0) } } ?? [])
@@ -127,7 +130,7 @@ public struct RoutingTable: Sendable {
     @inlinable
     public func isOwn(_ route: Route) -> Bool { Int(route.owner) == ownIndex }
 
-    /// Returns the lowest item version that may be served in the arc; older items count as misses.
+    /// Returns the lowest version that may be served in the arc, for keys that are not chosen.
     @inlinable
     public func minVersion(_ route: Route) -> Version { records[Int(route.arc)].minVersion }
 
@@ -137,7 +140,7 @@ public struct RoutingTable: Sendable {
     /// items.
     public var lowestVersion: Version {
         let former = topology.previousOwners.flatMap(\.holdings).map(\.minVersion)
-        return (records.map(\.minVersion) + former).min() ?? Version(value: 0)
+        return (topology.records.map(\.lowestVersion) + former).min() ?? Version(value: 0)
     }
 
     /// Returns the epoch in which the arc got its current owner.

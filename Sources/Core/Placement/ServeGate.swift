@@ -42,6 +42,8 @@ public struct ServeGate: Sendable {
         ///
         /// Older releases treat any reason that they do not know in that way.
         case overtaken
+        /// The request was executed, but the backup node has not confirmed the key's state.
+        case unconfirmed
     }
 
     /// The routing table.
@@ -54,6 +56,8 @@ public struct ServeGate: Sendable {
     /// True if this node may serve all keys that it owns.
     public private(set) var servesAll = false
 
+    /// True if, moreover, each arc has one minimum version.
+    @usableFromInline var isPlain = false
     @usableFromInline let servesStale: Bool
 
     /// Creates a gate for `table`.
@@ -71,6 +75,7 @@ public struct ServeGate: Sendable {
         settled = lease.settled
         delivered = lease.delivered
         servesAll = isHeld && newestOwnEpoch <= settled && table.awaitedHandOff <= delivered
+        isPlain = servesAll && table.backups == nil
     }
 
     /// Decides whether to serve, forward or refuse a key, given its precomputed hash.
@@ -91,7 +96,7 @@ public struct ServeGate: Sendable {
             return .forward(Int(route.owner))
         }
         let record = gate.pointee.table.records[Int(route.arc)]
-        guard !gate.pointee.servesAll else { return .serve(notBefore: record.minVersion) }
+        guard !gate.pointee.isPlain else { return .serve(notBefore: record.minVersion) }
         // The previous owner sends its last writes only after it has stopped serving the arc, so
         // the arc is safe to serve once they have arrived.
         let isFree =
@@ -99,15 +104,26 @@ public struct ServeGate: Sendable {
             ? gate.pointee.table.awaitedHandOff <= gate.pointee.delivered
             : UInt64(record.epoch) <= gate.pointee.settled
         guard isFree else { return .unsettled }
-        if gate.pointee.isHeld { return .serve(notBefore: record.minVersion) }
-        return gate.pointee.servesStale ? .stale(notBefore: record.minVersion) : .withhold
+        let lowest =
+            gate.pointee.table.backups?.minVersion(
+                of: key, arc: route.arc, ordinary: record.minVersion) ?? record.minVersion
+        if gate.pointee.isHeld { return .serve(notBefore: lowest) }
+        return gate.pointee.servesStale ? .stale(notBefore: lowest) : .withhold
+    }
+
+    /// Returns the lowest version with which this node may answer a read as the key's backup node.
+    ///
+    /// Returns nil unless it has that role and a serve lease.
+    public func backupBound(_ key: RawSpan, _ hash: KeyHash) -> Version? {
+        guard isHeld, let place = table.backup(of: key, hash), place.node == table.ownIndex else {
+            return nil
+        }
+        return max(place.bound, table.minVersion(of: key, hash))
     }
 
     /// Returns the lowest version of a key that may be served, regardless of which node owns it.
     public func notBefore(_ key: RawSpan, _ hash: KeyHash) -> Version {
-        withUnsafePointer(to: self) {
-            table.records[Int(Self.route($0, key, hash).arc)].minVersion
-        }
+        table.minVersion(of: key, hash)
     }
 
     /// Returns the arc and the owner of a key.

@@ -28,37 +28,56 @@ extension Topology {
     ) throws(PlacementError) -> Topology {
         var ring = ring
         ring.splits = splits ?? ring.splits
+        let promotions = members.map(promotions) ?? []
+        var overrides = overrides
+        // A ketama ring without a member also moves keys between the others.
+        if overrides == nil && !promotions.isEmpty { overrides = try keepingOwners(members) }
         let unfinished = try Topology(
             epoch: epoch + 1, ring: ring, members: members ?? self.members,
-            overrides: overrides ?? self.overrides, records: records, after: self)
+            overrides: overrides ?? self.overrides,
+            records: records, after: self
+        ).assigning(promotions)
         let (before, after) = (layout, unfinished.layout)
         let kept = handOffs.filter { unfinished.allows($0, after) }
         let broken = handOffs.filter { $0.phase == .switched && !kept.contains($0) }.flatMap(\.arcs)
         // Add boundaries at the ends of the `arrived` and `broken` arcs, so that no resulting arc
         // overlaps them only in part.
-        let ends = (arrived + broken).flatMap(\.marks).sorted()
+        let ends = (arrived + broken + promotions.flatMap(\.arcs)).flatMap(\.marks).sorted()
         let marks = ArcLayout.union(before.marks, after.marks, ends)
         let (past, owners) = (records.indices(covering: marks), owners(of: marks, in: unfinished))
         let (hasArrived, former) = (ArcSet(arrived, on: placement), before.indices(covering: marks))
         let isBroken = ArcSet(broken, on: placement)
+        let promoted = promotions.map { (backup: $0.backup, arcs: ArcSet($0.arcs, on: placement)) }
         let updated = marks.indices.map { index in
             let (mark, record) = (marks[index], records[past[index]])
             if isBroken.contains(mark) {
                 return ArcRecord(mark, startingAt: epoch + 1)
             }
-            if owners.before[index] == owners.after[index] {
-                return ArcRecord(mark, epoch: record.epoch, minVersion: record.minVersion)
-            }
+            if owners.before[index] == owners.after[index] { return record.moved(to: mark) }
             let (former, next) = (layout.owners[former[index]], owners.after[index])
+            if let backup = promoted.first(where: { $0.arcs.contains(mark) })?.backup,
+                backup.node == unfinished.members[next].id
+            {
+                return record.moved(to: mark).promoted(backup, in: epoch + 1)
+            }
             guard
                 hasArrived.contains(mark)
                     || isInherited(from: self.members[former], by: unfinished.members[next])
             else {
                 return ArcRecord(mark, startingAt: epoch + 1)
             }
-            return ArcRecord(mark, epoch: epoch + 1, minVersion: record.minVersion)
+            return record.moved(to: mark, epoch: epoch + 1)
         }
         return try unfinished.recording(updated, handOffs: kept)
+    }
+
+    /// Returns placement overrides that keep the remaining members' arcs from moving when the
+    /// member list changes.
+    ///
+    /// If too many overrides would be needed, this returns the current ones.
+    public func keepingOwners(_ members: [Member]?) throws(PlacementError) -> [Override] {
+        let kept = try OverridePlan(self, members: members).overrides
+        return kept.count <= Self.overrideLimit ? kept : overrides
     }
 
     /// Returns the topology after a flush, in which all previously stored items are invalid.
@@ -126,7 +145,7 @@ extension Topology {
     /// In that case, other nodes' copies of those items stay valid too. The result is false if keys
     /// have other positions in `after`, because the tables that lie between are unknown.
     public func keepsAll(of id: NodeID, in after: Topology) -> Bool {
-        guard placement == after.placement else { return false }
+        guard placement == after.placement, ring.backups == after.ring.backups else { return false }
         guard let index = memberIndex(of: id), let later = after.memberIndex(of: id),
             members[index].bootID == after.members[later].bootID
         else { return false }
@@ -142,9 +161,13 @@ extension Topology {
         }
     }
 
-    /// Returns the sorted IDs of the members that lose arcs or have restarted in `after`, the
-    /// next topology.
+    /// Returns the sorted IDs of the members that lose arcs or a backup, or have restarted, in
+    /// `after`, the next topology.
     public func losers(to after: Topology) -> [NodeID] {
+        Set(losersOfArcs(to: after) + backupNodes(replacedIn: after)).sorted()
+    }
+
+    private func losersOfArcs(to after: Topology) -> [NodeID] {
         // The beginning and the end of a crossing change no key's owner.
         guard placement == after.placement else { return [] }
         let marks = ArcLayout.union(layout.marks, after.layout.marks)
@@ -154,7 +177,7 @@ extension Topology {
         where owners.before[place] != owners.after[place] {
             isLoser[layout.owners[former]] = true
         }
-        return members.indices.filter { isLoser[$0] }.map { members[$0].id }.sorted()
+        return members.indices.filter { isLoser[$0] }.map { members[$0].id }
     }
 
     /// Returns the owner of each of the sorted `marks`, in this topology and in `after`.
@@ -221,8 +244,7 @@ extension ArcRecord {
             // the earlier mark under range placement.
             var joined = record
             if case .boundary = record.mark { joined.mark = last.mark }
-            joined.epoch = max(last.epoch, record.epoch)
-            joined.minVersion = max(last.minVersion, record.minVersion)
+            joined.raise(to: last)
             result[result.count - 1] = joined
         }
         return result

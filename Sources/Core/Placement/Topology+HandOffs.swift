@@ -78,7 +78,7 @@ extension Topology {
             let record = records[records.index(covering: mark)]
             guard layout.owners[layout.index(covering: mark)] == owner,
                 lost.arcs.contains(where: { $0.contains(mark) })
-            else { return ArcRecord(mark, epoch: record.epoch, minVersion: record.minVersion) }
+            else { return record.moved(to: mark) }
             return ArcRecord(mark, startingAt: epoch + 1)
         }
         return try inNextEpoch(handOffs: handOffs.filter { $0.id != id })

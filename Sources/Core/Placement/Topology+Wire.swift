@@ -9,7 +9,8 @@ extension Topology {
         TopologyParts(
             epoch: epoch, ring: ring, members: members, overrides: overrides, records: records,
             handOffs: handOffs, formerOwners: previousOwners, toldAddresses: reportedAddresses,
-            clientListNumber: clientListNumber, addressBounds: addressBounds.entries
+            clientListNumber: clientListNumber, addressBounds: addressBounds.entries,
+            backups: backups
         ).protobuf
     }
 
@@ -30,6 +31,8 @@ extension Topology {
             formerOwners: parts.formerOwners, toldAddresses: parts.toldAddresses,
             clientListNumber: parts.clientListNumber)
         addressBounds.entries = parts.addressBounds.filter { $0.epoch <= parts.epoch }
+        backups = parts.backups
+        try TopologyRules(self).checkBackups()
     }
 }
 
@@ -47,6 +50,7 @@ private struct TopologyParts: ProtobufMessage {
     var toldAddresses: [ReportedAddress] = []
     var clientListNumber: UInt64 = 0
     var addressBounds: [AddressBounds.Entry] = []
+    var backups: [Backup] = []
 
     mutating func visit(_ fields: inout ProtobufFields) throws(ProtobufError) {
         try fields.varint(1, &epoch)
@@ -59,6 +63,7 @@ private struct TopologyParts: ProtobufMessage {
         try fields.parts(8, &toldAddresses, limit: HashRing.memberLimit)
         try fields.varint(9, &clientListNumber)
         try fields.parts(10, &addressBounds, limit: AddressBounds.limit)
+        try fields.parts(11, &backups, limit: HashRing.memberLimit)
         try fields.require(2)
     }
 }
@@ -69,6 +74,8 @@ private enum WrittenKind: UInt8 {
     case ketama, range
     /// An `xxh3` ring that follows its clients; an older release must stop, not skip that part.
     case following
+    /// A ring with backups, at which an older release must stop too; its kind has another field.
+    case backedUp
 
     init(_ ring: RingSettings) {
         switch ring.kind {
@@ -80,7 +87,7 @@ private enum WrittenKind: UInt8 {
 
     var kind: RingSettings.Kind {
         switch self {
-        case .xxh3, .following: .xxh3
+        case .xxh3, .following, .backedUp: .xxh3
         case .ketama: .ketama
         case .range: .range
         }
@@ -94,8 +101,9 @@ extension RingSettings: ProtobufMessage {
         // An unknown placement kind is an error, because this node could not tell which member owns
         // a key. Such a kind comes from a later release.
         var written = WrittenKind(self)
-        try fields.code(1, &written)
-        kind = written.kind
+        var first = fields.isWriting && !backups.isEmpty ? .backedUp : written
+        try fields.code(1, &first)
+        kind = (first == .backedUp ? written : first).kind
         try fields.int(2, &virtualNodes, limit: Self.virtualNodeLimit)
         try fields.bytes(
             3, &splits, limit: RangeMap.splitLimit, length: RangeMap.splitBytesLimit)
@@ -108,6 +116,12 @@ extension RingSettings: ProtobufMessage {
         try fields.part(18, &followed)
         if let followed, !fields.isWriting { following = try followed.validated(at: fields.offset) }
         try fields.code(32, &afterOutage)
+        try fields.parts(33, &backups.entries, limit: BackupList.limit)
+        if first == .backedUp || !fields.isWriting {
+            written = WrittenKind(self)
+            try fields.code(34, &written)
+            kind = written.kind
+        }
         try fields.require(1)
     }
 }
@@ -183,6 +197,9 @@ extension ArcRecord: ProtobufMessage {
         try fields.part(1, &mark)
         try fields.varint(2, &epoch)
         try fields.varint(3, &minVersion.value)
+        var chosen = minChosenVersion?.value
+        try fields.varint(4, &chosen)
+        minChosenVersion = chosen.map(Version.init(value:))
         try fields.require(1)
     }
 }

@@ -35,6 +35,8 @@ public struct Topology: Equatable, Sendable {
     public internal(set) var clientListNumber: UInt64
     /// The epochs before which reopened addresses hide values.
     public internal(set) var addressBounds: AddressBounds
+    /// The backups of the owners' chosen keys, in member order.
+    public internal(set) var backups: [Backup]
     /// The arcs derived from the fields above, cached because every change and every routing table
     /// needs them.
     let layout: ArcLayout
@@ -82,6 +84,7 @@ public struct Topology: Equatable, Sendable {
         previousOwners = former?.previousOwners ?? []
         reportedAddresses = former?.reportedAddresses ?? []
         addressBounds = former?.addressBounds ?? AddressBounds()
+        backups = former?.backups ?? []
         clientListNumber = former?.clientListNumber ?? 0
         guard (1...Version.epochLimit).contains(epoch) else {
             throw .epochOutOfRange(epoch: epoch, limit: Version.epochLimit)

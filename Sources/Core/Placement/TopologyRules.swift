@@ -15,6 +15,18 @@ struct TopologyRules {
         try checkHandOffs()
     }
 
+    /// Checks that the backups of a decoded topology name two members each, and past epochs.
+    func checkBackups() throws(PlacementError) {
+        var owners: Set<NodeID> = []
+        for backup in table.backups {
+            guard table.memberIndex(of: backup.owner) != nil,
+                table.memberIndex(of: backup.node) != nil, backup.owner != backup.node,
+                backup.since >= 1, backup.since <= backup.id, backup.id <= table.epoch,
+                owners.insert(backup.owner).inserted
+            else { throw .invalidBackup(id: backup.id) }
+        }
+    }
+
     private func checkMembers() throws(PlacementError) {
         for (member, next) in zip(table.members, table.members.dropFirst())
         where member.name == next.name {
@@ -50,6 +62,7 @@ struct TopologyRules {
             // Reject a minimum version from a future epoch, because it would make every item a
             // miss.
             guard (1...table.epoch).contains(record.epoch),
+                record.minChosenVersion.map({ $0 < record.minVersion }) ?? true,
                 record.minVersion.value >> Version.counterBits <= table.epoch
             else { throw .recordOutOfRange(record.mark, epoch: record.epoch) }
         }

@@ -27,7 +27,7 @@ extension ClusterRouter {
         copies.near?.prepare(command, to: member, forwarder)
         if reply.count > 0 {
             forwarder.replies.append(&reply, to: connection, host)
-        } else if command.failure == .end,
+        } else if command.failure == .end, !command.isChosen,
             forwarder.join(
                 text, command.hash, to: member, isToHolder: command.isToHolder, of: connection)
         {
@@ -39,12 +39,15 @@ extension ClusterRouter {
     /// Adds a key of a multi-key read to the batch that will be sent to the key's owner.
     mutating func gather(
         _ key: UnsafeRawBufferPointer, _ hash: KeyHash, _ verb: Verb, exptime: Int32,
+        isChosen: Bool,
         for member: Int, of connection: ConnectionNumber, behind reply: inout ReplyBuffer
     ) {
-        if line.mustSend(before: member, of: connection) { sendGathered(behind: &reply) }
+        if line.mustSend(before: member, isChosen: isChosen, of: connection) {
+            sendGathered(behind: &reply)
+        }
         guard let queue = replies.connections.find(connection) else { return }
         line.add(key, hash, verb, exptime: exptime, for: member, queue, at: reply.count)
-        isGathering = true
+        (isGathering, line.isChosen) = (true, isChosen)
     }
 
     /// Sends the batched keys to their owners; the hits are later merged in the order of the keys.

@@ -34,6 +34,10 @@ extension ClusterRouter {
                     handOffs.takeAnswer(payload.bytes, in: host, at: now.instant, effects: &effects)
                 else { throw .unreadable }
                 tell(effects)
+            case .backup:
+                guard backups.takeAnswer(payload.bytes, host, at: now.instant) else {
+                    throw .unreadable
+                }
             default:
                 let text = try copies.takeNote(frame, payload, over: link, forwarder)
                 if let request = try forwarder.receive(frame, text, over: link, at: heardAt) {
@@ -78,6 +82,10 @@ extension ClusterRouter {
         over connection: ConnectionNumber, answer output: inout ByteWriter
     ) throws(PeerFrameError) {
         if frame.kind == .restart { return try restart.receive(payload, connection, &forwarder) }
+        if frame.kind == .backup {
+            return try backups.receive(
+                frame, payload.bytes, from: node, host, at: now.instant, answer: &output)
+        }
         guard frame.kind == .handOff else {
             let message = try CoherenceMessage(payload, of: node)
             guard let body = answer(message, epoch: frame.epoch, connection) else { return }
@@ -118,18 +126,28 @@ extension ClusterRouter {
 
     /// Checks the header of another node's request, and returns the reason to refuse it, if any.
     ///
-    /// The event loop calls ``Forwarder/mustWaitForTable(_:_:)`` first.
-    public func refusal(of frame: PeerFrame) -> ServeGate.Refusal? {
+    /// The event loop calls ``Forwarder/mustWaitForTable(_:_:)`` first, and places the request's
+    /// keys next.
+    public mutating func refusal(of frame: PeerFrame) -> ServeGate.Refusal? {
         guard let gate else { return .behind }
+        if isCareful {
+            backups.isAskedAsBackup = frame.kind == .backupRead
+            if backups.isAskedAsBackup { backups.readCount += 1 }
+        }
         return gate.pointee.refusal(epoch: frame.epoch, deadline: frame.deadline, at: now.instant)
     }
 
-    /// Appends a frame that refuses another node's request, without returning the request's text.
+    /// Appends a frame that refuses another node's request.
+    ///
+    /// The request's `text` is returned only with backups, because only chosen keys wait so long.
     public func refuse(
-        _ identifier: UInt64, _ reason: ServeGate.Refusal, into output: inout ByteWriter
+        _ identifier: UInt64, _ reason: ServeGate.Refusal,
+        text: UnsafeRawBufferPointer = UnsafeRawBufferPointer(start: nil, count: 0),
+        into output: inout ByteWriter
     ) {
         ServedRequest.refuse(
-            identifier, reason, UnsafeRawBufferPointer(start: nil, count: 0),
+            identifier, reason,
+            UnsafeRawBufferPointer(rebasing: text.prefix(hasBackups ? .max : 0)),
             epoch: forwarder.epoch, at: now.instant, into: &output)
     }
 
@@ -170,10 +188,17 @@ extension ClusterRouter {
         into reply: inout ReplyBuffer
     ) {
         guard let request = served.take() else { return }
-        let start = request.start
-        let isSlowed = request.isSlowed && request.refusal == nil && !request.isDeferred
+        let (start, identifier) = (request.start, request.identifier)
+        let isAnswered = request.refusal == nil && !request.isDeferred
+        let isSlowed = request.isSlowed && isAnswered
         let pins = request.finish(text, epoch: forwarder.epoch, at: now.instant, into: &reply)
         if !pins.isEmpty { host.unpin(pins) }
+        if isCareful && !backups.held.current.isEmpty {
+            guard isAnswered else { return backups.held.current.removeAll() }
+            let frame = host.take(from: start, of: &reply)
+            return backups.held.add(
+                .frame(connection, identifier: identifier, frame), at: now.instant)
+        }
         // Only replies to writes are delayed, and those never reference values in a shard.
         guard isSlowed, reply.splices.isEmpty else { return }
         throttle(Array(reply.bytes.unsafeBytes[start...]), of: connection)
@@ -181,7 +206,10 @@ extension ClusterRouter {
     }
 
     /// Discards the request being executed after its link closed; returns false if there is none.
-    public mutating func abandonRequest() -> Bool { served.take() != nil }
+    public mutating func abandonRequest() -> Bool {
+        backups.held.current.removeAll()
+        return served.take() != nil
+    }
 
     // MARK: Other event loops
 
@@ -190,6 +218,7 @@ extension ClusterRouter {
         switch mail {
         case .results(let results): for result in results { complete(result) }
         case .fillOver(let hash): fills.endings.note(hash)
+        case .backups: backups.wake()
         }
     }
 
@@ -207,9 +236,17 @@ extension ClusterRouter {
         }
     }
 
-    private mutating func complete(_ result: DeferredResult) {
+    mutating func complete(_ result: DeferredResult) {
+        if let change = result.awaited {
+            // A peer's request may be waiting for changes too.
+            let others = backups.held.current
+            backups.held.current = []
+            expect(change)
+            backups.held.add(.deferred(result), at: now.instant)
+            return backups.held.current = others
+        }
         let (host, reply) = (host, deferred.finish(result, &forwarder))
-        hasDeferred = !deferred.replies.isEmpty
+        reviewCare()
         guard let reply, let grant = result.grant else { return }
         host.use(grant.hash) {
             fills.bind(grant, to: reply.connection, request: reply.request, in: &$0, forwarder)

@@ -15,6 +15,7 @@
 //     DeferredCommands  writes that wait until copies of this node's keys are invalidated
 //     LoopFills         fill leases, and the reads that wait for them
 //     LoopHandOffs      incoming and outgoing arcs
+//     LoopBackups       the backups of chosen keys, and the replies that wait for them
 //     RouterRestart     this node's restart in place; `LinkHold` holds requests during another's
 public import Coherence
 internal import DataPlane
@@ -38,6 +39,7 @@ public struct ClusterRouter: ~Copyable {
     var deferred: DeferredCommands
     var fills: LoopFills
     var handOffs: LoopHandOffs
+    var backups = LoopBackups()
     var outages: LoopOutages
     var restart = RouterRestart()
     @usableFromInline var barrier = FlushBarrier()
@@ -59,11 +61,13 @@ public struct ClusterRouter: ~Copyable {
     var answers: [CoherenceMessage] = []
     /// True while keys of a command line are batched and not yet sent to other nodes.
     ///
-    /// This and ``hasDeferred`` are stored properties because event loops check them for every
+    /// This and ``isCareful`` are stored properties because event loops check them for every
     /// command.
     public internal(set) var isGathering = false
+    /// True if a command may have to wait behind a deferred one, or for a backup.
+    @usableFromInline var isCareful = false
     /// True while a command from this event loop waits for its key's copies to be invalidated.
-    public internal(set) var hasDeferred = false
+    public var hasDeferred: Bool { !deferred.replies.isEmpty }
     /// True if the node is configured for a cluster, even if it has not joined yet.
     public let isClustered: Bool
     /// True if the event loop must call ``beginTurn(at:)`` and ``finishTurn(hasRoom:)``.
@@ -72,7 +76,6 @@ public struct ClusterRouter: ~Copyable {
     public internal(set) var isActive: Bool
     /// True if writes wait until the copies of their key are invalidated; only tests turn this off.
     public var waitsForCopies = true
-    private var effectsDone = 0
 
     /// Creates the router of an event loop, with no routing table, links or connections.
     ///
@@ -123,13 +126,13 @@ public struct ClusterRouter: ~Copyable {
 
     /// Removes and returns the next effect; carrying it out may produce more.
     public mutating func nextEffect() -> RouterEffect? {
-        guard effectsDone < forwarder.effects.count else {
+        guard forwarder.effectsDone < forwarder.effects.count else {
             forwarder.effects.clear()
-            effectsDone = 0
+            forwarder.effectsDone = 0
             return nil
         }
-        let effect = forwarder.effects[effectsDone]
-        effectsDone += 1
+        let effect = forwarder.effects[forwarder.effectsDone]
+        forwarder.effectsDone += 1
         return effect
     }
 
@@ -192,10 +195,11 @@ public struct ClusterRouter: ~Copyable {
         if fills.waitMilliseconds != nil { fills.finishTurn(at: now, hasRoom: hasRoom, &forwarder) }
         if restart.isBusy { restart.step(host, &forwarder) }
         guard gate != nil else { return }
+        if isCareful { finishBackupTurn() }
         copies.renewLeases(bootID: bootID, &forwarder)
         if forwarder.waits.parked.reasons[.owner] { outages.resend(&forwarder) }
         if outages.waitMilliseconds(forwarder) != nil { outages.step(&forwarder) }
-        if forwarder.outages.hasSlowReplies { forwarder.continueSlowReplies() }
+        if forwarder.outages.hasSlowReplies { forwarder.continueSlowReplies(backups.held) }
         forwarder.reads.finishTurn(forwarder.links, forwarder.replies.connections, at: now.instant)
         if handOffs.isActive {
             for departure in handOffs.departures {
@@ -225,6 +229,7 @@ public struct ClusterRouter: ~Copyable {
             wait = min(wait, max(0, (due.nanoseconds - now.instant.nanoseconds) / 1_000_000 + 1))
         }
         if handOffs.isActive { wait = min(wait, handOffs.waitMilliseconds) }
+        if isCareful, let due = backups.waitMilliseconds { wait = min(wait, due) }
         return wait
     }
 
@@ -274,6 +279,8 @@ public struct ClusterRouter: ~Copyable {
         var effects: [LoopHandOffs.Effect] = []
         handOffs.install(own, in: host, host, at: host.now, effects: &effects)
         tell(effects)
+        backups.install(next.table, bootID: bootID, host)
+        reviewCare()
         copies.refresh(forwarder)
     }
 

@@ -54,12 +54,18 @@ extension ClusterRouter {
         }
         for queue in replies.connections.queues {
             let (number, read) = (queue.pointee.number, fills.reads.read(of: queue.pointee.number))
-            // Allow 3.5 s extra: a request made just before the deadline may be held, then sent.
-            if let read, read.deadline.advanced(by: .milliseconds(3_500)) < forwarder.now {
+            let held = backups.held.requests(since: Waits.never).filter { $0.connection == number }
+                .map(\.slot)
+            // Allow extra time: a request made just before the deadline may be held, then sent, and
+            // its reply may wait for a backup.
+            let extra = Duration.milliseconds(backups.plan == nil ? 3_500 : 7_500)
+            if let read, read.deadline.advanced(by: extra) < forwarder.now {
                 throw BrokenInvariant(description: "\(number) is waiting past its deadline")
             }
             for slot in queue.pointee.reservedNumbers
-            where (read?.slot == slot) == deferred.awaits(slot, of: number) {
+            where [read?.slot == slot, deferred.awaits(slot, of: number), held.contains(slot)]
+                .count(where: \.self) != 1
+            {
                 throw BrokenInvariant(description: "reply \(slot) of \(number) lacks one source")
             }
         }

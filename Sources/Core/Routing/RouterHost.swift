@@ -73,6 +73,8 @@ public enum RouterEvent: Sendable {
     case mail(RouterMail, loop: Int)
     /// A hand-off needs the node to act, for example by reporting to the control plane.
     case handOff(LoopHandOffs.Effect)
+    /// The control plane must learn the state of this node's backup.
+    case backup(BackupReport)
     /// All shards have completed the restamping of this epoch, which a crossing waits for.
     case itemsRestamped(epoch: UInt64)
     /// This many bytes of hand-off data were sent.
@@ -96,6 +98,8 @@ public enum RouterMail: Sendable {
     case results([DeferredResult])
     /// The fill lease of this key has ended.
     case fillOver(KeyHash)
+    /// The loop has changes to send to the backup node, or replies that it has confirmed.
+    case backups
 }
 
 extension ShardSet {
@@ -119,6 +123,13 @@ extension ShardSet {
     func drop(_ reply: inout ReplyBuffer) {
         unpin(reply.splices)
         reply.removeAll()
+    }
+
+    /// Removes and returns the end of a reply, with copies of the values that it references.
+    func take(from start: Int, of reply: inout ReplyBuffer) -> [UInt8] {
+        let bytes = reply.flat(from: start)
+        unpin(reply.truncate(to: start))
+        return bytes
     }
 
     /// Unpins those of a reply's values that belong to shards.
@@ -153,12 +164,15 @@ extension ShardInstance {
 
 extension ReplyBuffer {
     /// The whole reply as one array, including copies of the shard values that it references.
-    var flat: [UInt8] {
+    var flat: [UInt8] { flat(from: 0) }
+
+    /// The reply from the start of one command's part as one array.
+    func flat(from start: Int) -> [UInt8] {
         var flat: [UInt8] = []
-        flat.reserveCapacity(count)
-        var position = 0
+        flat.reserveCapacity(start == 0 ? count : bytes.count - start)
+        var position = start
         let bytes = bytes.unsafeBytes
-        for splice in splices {
+        for splice in splices where start == 0 || splice.offset > start {
             flat.append(contentsOf: bytes[position..<splice.offset])
             flat.append(contentsOf: splice.value.bytes)
             position = splice.offset

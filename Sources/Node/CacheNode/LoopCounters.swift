@@ -85,6 +85,12 @@ enum LoopCounter: Int, CaseIterable {
     case longestResent
     /// Bytes sent to nodes that are taking over keys from this node, including the items.
     case handOffBytes
+    /// The states of keys that were sent to the backup node, and those stored as a backup node.
+    case backupsSent, backupsStored
+    /// Reads that came to this node as a backup node.
+    case backupReads
+    /// The replies that wait for the backup node.
+    case heldReplies
     /// Requests forwarded to a key's owner, by outcome: answered, refused or unanswered.
     case ownerAnswered, ownerRefused, ownerSilent
     /// Requests forwarded to a node with a copy of the key, by outcome.

@@ -47,6 +47,8 @@ extension NodeShared: ControlledNode {
             ("copies", "\(total(.copies))"), ("near_reads", count(.nearReads)),
             ("held_keys", "\(total(.heldKeys))"), ("copy_rounds", count(.copyRounds)),
             ("copy_rounds_suspended", count(.copyRoundsSuspended)),
+            ("backups_sent", count(.backupsSent)), ("backups_stored", count(.backupsStored)),
+            ("backup_reads", count(.backupReads)), ("held_replies", "\(total(.heldReplies))"),
             ("forwarded_reads", count(.forwardedReads)), ("saved_bytes", count(.savedBytes)),
             ("peer_messages", count(.peerMessages)), ("peer_reports", count(.peerReports)),
         ]

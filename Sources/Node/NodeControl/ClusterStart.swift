@@ -108,6 +108,7 @@ package final class ClusterStart {
         settings.protocolVersion = PeerVersions.newest
         settings.release.number = ReleaseText.number(of: KilnVersion.current)
         settings.release.oldestVersion = PeerVersions.oldest
+        settings.release.backupsVersion = PeerVersions.backups
         settings.drainMilliseconds = told.drainSeconds * 1_000
         var effects: [ControlPlaneInstance.Effect] = []
         do throws(ControlPlaneError) {

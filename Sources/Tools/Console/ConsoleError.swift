@@ -39,6 +39,8 @@ public enum ConsoleError: Error, Equatable, Sendable {
     case drainHalted(node: String, DrainHalt)
     /// A command would lose items, and was not forced; `reason` says which.
     case wouldLoseItems(reason: String)
+    /// The backed-up keys were not protected in time.
+    case unprotected(reason: String)
     /// A node was not restarted in place; `reason` says why.
     case restartFailed(server: String, reason: String)
     /// A file with the results of an earlier benchmark is invalid; `reason` says why.
@@ -68,7 +70,7 @@ public enum ConsoleError: Error, Equatable, Sendable {
         case .explained(let error, _): error.exitCode
         case .unknownHost, .cannotConnect, .loginRefused: 69
         case .noCredentials: 78
-        case .timedOut, .connectionLost: 75
+        case .timedOut, .connectionLost, .unprotected: 75
         case .refused(_, let reply) where reply.hasSuffix("no leader"): 75
         case .drainHalted(_, .paused): 75
         case .restartFailed, .wouldLoseItems, .valueTooLarge: 1
@@ -102,6 +104,7 @@ extension ConsoleError: CustomStringConvertible {
         case .unknownHost(let server, let reason):
             "cannot find \(printable(server)) (\(reason)): check the name given to --server"
         case .noCredentials(let reason): reason
+        case .unprotected(let reason): "the time is up: \(reason)"
         case .loginRefused(let server, let user):
             "\(printable(server)) refused the login of \(printable(user)) (authentication failure):"
                 + " the password is wrong, or there is no such user"

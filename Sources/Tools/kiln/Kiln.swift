@@ -42,7 +42,7 @@ struct Kiln: ParsableCommand {
                     MembersCommand.self, RingCommand.self, FollowCommand.self,
                     RaftCommand.self, RebalanceCommand.self,
                     DrainCommand.self, WeightCommand.self, LeaveCommand.self, ForgetCommand.self,
-                    OutageAnswersCommand.self, AfterOutageCommand.self,
+                    OutageAnswersCommand.self, AfterOutageCommand.self, BackupCommand.self,
                 ]),
             CommandGroup(
                 name: "Other",

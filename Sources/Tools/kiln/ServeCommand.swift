@@ -38,7 +38,7 @@ struct ServeCommand: ParsableCommand {
         hotKeys.apply(to: &node)
         fills.apply(to: &node)
         node.cluster = try cluster.configuration
-        survival.apply(to: &node)
+        try survival.apply(to: &node)
         if node.cluster == nil && node.unixSocketPath != nil { node.listen = [] }
         process.apply(to: &node)
         ignored.apply(to: &node)

@@ -34,13 +34,32 @@ struct SurvivalOptions: ParsableArguments {
             valueName: "items"))
     var afterOutage: AfterOutage?
 
+    @Option(
+        name: .customLong("backup"),
+        help: ArgumentHelp(
+            "Keep the keys with this percent-encoded prefix through the loss of one machine. May"
+                + " be repeated up to 16 times. A cluster takes it when it is created;"
+                + " `kiln backup` changes it.", valueName: "prefix*"))
+    var backups: [BackupPattern] = []
+
+    func validate() throws {
+        guard backups.count <= BackupList.limit else {
+            throw ValidationError(
+                "--backup is given \(backups.count) times; the limit is \(BackupList.limit)")
+        }
+    }
+
     /// Applies the options; the node's cluster options must be set already.
-    func apply(to node: inout NodeConfiguration) {
+    func apply(to node: inout NodeConfiguration) throws {
+        guard backups.isEmpty || node.cluster != nil else {
+            throw ValidationError("--backup needs a cluster: add --join or --bootstrap-expect")
+        }
         node.memoryFile = memoryFile
         node.saveFile = saveTo
         if let saveTimeout { node.saveSeconds = saveTimeout }
         node.beginsEmpty = afterOutage == .forget && node.cluster == nil
         node.cluster?.ring.afterOutage = afterOutage ?? (saveTo == nil ? .auto : .keep)
+        node.cluster?.ring.backups = BackupList(backups.map(\.prefix))
         node.cluster?.afterOutageOption =
             afterOutage != nil ? "--after-outage" : saveTo != nil ? "--save-to" : nil
     }

@@ -16,6 +16,7 @@ struct Arguments {
           --seconds S      simulated seconds of disturbances per seed (default 60)
           --fault NAME     plant this bug, or all in turn: each must be found, and the seed that
                            finds it must pass without it; list prints the names
+          --backups        every cluster backs up some keys
           --follow KIND    every cluster follows functions of this kind: ring, mod, jump,
                            rendezvous or rules (default: the seed decides, also on none)
           --trace          print the journal of each seed that fails, or of a single seed
@@ -34,6 +35,7 @@ struct Arguments {
     var seconds = 60
     var fault: String?
     var followedKind: FollowedKind?
+    var hasBackups = false
     var isTraced = false
     var runsTwice = false
     var measures = false
@@ -46,6 +48,7 @@ struct Arguments {
         while let word = rest.popFirst() {
             switch word {
             case "--trace": isTraced = true
+            case "--backups": hasBackups = true
             case "--first": stopsAtFirst = true
             case "--twice": runsTwice = true
             case "--measure": measures = true
@@ -100,6 +103,7 @@ struct Arguments {
             seed: seed, nodes: sizes[Int(seed % UInt64(sizes.count))], seconds: seconds, bug: bug,
             isTraced: isTraced)
         options.followedKind = followedKind
+        options.hasBackups = hasBackups
         return options
     }
 }

@@ -26,8 +26,10 @@ struct SeedRunner {
             tell(report, bug: nil)
             return report.violation == nil || !arguments.stopsAtFirst
         }
-        // A forced kind of function rules out older releases, replicas and some other events.
-        let required = arguments.followedKind == nil ? nil : CoverageEvent.following
+        // Backups or a forced kind of function rule out older releases, replicas and other events.
+        let required =
+            arguments.hasBackups
+            ? CoverageEvent.backups : arguments.followedKind.map { _ in CoverageEvent.following }
         let missing = (required ?? arguments.simulated.expectedCoverage).filter {
             coverage[$0] == 0
         }
@@ -114,7 +116,9 @@ struct SeedRunner {
         }
         let options = arguments.options(report.seed, bug: nil, isTraced: true)
         let planted = bug.map { " --fault \($0.rawValue)" } ?? ""
-        let followed = options.followedKind.map { " --follow \($0.rawValue)" } ?? ""
+        let followed =
+            (options.followedKind.map { " --follow \($0.rawValue)" } ?? "")
+            + (options.hasBackups ? " --backups" : "")
         say("seed \(report.seed) FAILED at \(violation)")
         say(
             "  replay: kiln-simulate --protocol \(arguments.simulated.rawValue) --seeds "

@@ -146,6 +146,7 @@ import Testing
                     + " rebalance resume, drain NAME [cancel], weight NAME W|own,"
                     + " outage-answers, outage-answers soft, outage-answers errors,"
                     + " after-outage, after-outage auto, after-outage forget, after-outage keep,"
+                    + " backup, backup add PREFIX*.., backup remove PREFIX*..,"
                     + " discard-absent, forget NAME,"
                     + " leave, leave plan [NAME] are known"
             ),

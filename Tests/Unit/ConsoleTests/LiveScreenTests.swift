@@ -45,6 +45,14 @@ struct LiveScreenTests {
         #expect(drawn[1].hasSuffix(".] 50.0 % busy  1000/s  12 soft  3 owed  hits 50.0 %"))
     }
 
+    @Test func theTitleShowsTheProtectedShareRoundedDown() throws {
+        var (state, snapshot) = (LiveState(server: "n1"), try liveAnswer([]))
+        snapshot.protectedShare = 0.999
+        state.update(snapshot)
+        let drawn = LiveScreen(columns: 80, lines: 24, styled: false).draw(state)
+        #expect(drawn[0].contains("  backups 99 %  "))
+    }
+
     @Test func nodesLinesAreAlignedAndHaveOnlyWholeFields() throws {
         var first = try liveAnswer([]).nodes[0]
         first.oneHopRatio = 0.984

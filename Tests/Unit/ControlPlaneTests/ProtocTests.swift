@@ -30,7 +30,10 @@ import Testing
             .forgetItems(ClientAddress(member("b"), isOpen: true), .auto),
             .steer(.drain(.init(Member.id(ofName: "a"), bootID: 1))),
             .steer(.weigh(.init(Member.id(ofName: "a"), 3))),
+            .admit(member("c")), .backUp(adding: [[1]], removing: []),
         ] as [Command] { _ = state.apply(command) }
+        let backup = try #require(state.topology?.backups.first)
+        _ = state.apply(.backup(BackupReport(id: backup.id, .complete), of: backup.owner))
         _ = state.flush([[1], [2]], sweptThrough: 0, at: 5)
         _ = state.flush([], sweptThrough: 5, at: 6)
         _ = state.flush([[3]], sweptThrough: 5, at: 7)
@@ -65,7 +68,12 @@ import Testing
             .clientRouting(.mixed), .retire(NodeID(7)),
             .forgetItems(ClientAddress(member("b"), isOpen: true), .auto, hidingAt: NodeID(7)),
         ]
-        for command in PartsTests.commands + aboutAddresses + Self.lockCommands.map({ .lock($0) }) {
+        let aboutBackups: [Command] = [
+            .backUp(adding: [[1]], removing: [[2]]),
+            .backup(BackupReport(id: 3, .stuck), of: NodeID(7)),
+        ]
+        let locking: [Command] = Self.lockCommands.map { .lock($0) }
+        for command in PartsTests.commands + aboutAddresses + aboutBackups + locking {
             let bytes = try schema.pass(command.protobuf, as: "Command")
             #expect(try Command(protobuf: bytes) == command)
         }

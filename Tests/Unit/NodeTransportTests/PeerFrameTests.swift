@@ -47,7 +47,7 @@ import Testing
     }
 
     @Test func whatNoNodeSendsIsNoHeader() {
-        for (position, byte) in [(4, UInt8(0)), (4, 12), (5, 1), (5, 2), (3, 0xFF)] {
+        for (position, byte) in [(4, UInt8(0)), (4, 30), (5, 1), (5, 2), (3, 0xFF)] {
             var bytes = encoded(PeerFrame(.reply, payloadCount: 1, identifier: 1, epoch: 1))
             bytes[position] = byte
             let read = bytes.withUnsafeBytes { $0.baseAddress.flatMap { PeerFrame(at: $0) } }

@@ -27,6 +27,12 @@ import Testing
         samples.append(try Topology(founding: members(1) + [near], ring: ring))
         samples.append(try CrossingTests.begun().setting(.on))
         samples.append(one.hidingOlderValues(at: owner))
+        var backedUp = RingSettings()
+        backedUp.backups = BackupList([[1]])
+        let founded = try Topology(founding: members(3), ring: backedUp)
+        let protected = try founded.reviewingBackups(after: founded)
+        let widened = try protected.losing(id("node-0")).backingUp(adding: [[2]], removing: [])
+        samples.append(try #require(widened).reviewingBackups(after: protected))
         for topology in samples {
             let bytes = try schema.pass(topology.protobuf, as: "Topology")
             #expect(try Topology(protobuf: bytes) == topology)

@@ -152,7 +152,7 @@ import Testing
     }
 
     @Test func aRingOfAnUnknownKindIsAnError() {
-        for kind in [0, 5, 1 << 40] as [UInt64] {
+        for kind in [0, 6, 1 << 40] as [UInt64] {
             let found = error { writer in
                 writer.message(field: 2) { $0.presentVarint(kind, field: 1) }
             }

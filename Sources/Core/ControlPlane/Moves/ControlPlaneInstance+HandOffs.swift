@@ -29,8 +29,8 @@ extension ControlPlaneInstance {
             continueDelivery(at: now, &effects)
         case .caughtUp:
             // Do not report yet if the node that owned the arcs before this one may still serve
-            // them, because this hand-off would not stop that node.
-            guard handOff.phase == .copying,
+            // them, or their backup node, because this hand-off would not stop that node.
+            guard handOff.phase == .copying, handOff.id <= servableEpoch,
                 topology.ownershipEpoch(of: handOff) <= servableEpoch
             else { return }
             tell(report, at: now, &effects)

@@ -16,7 +16,8 @@ public struct Restamping: Equatable, Sendable {
     /// item.
     init?(_ records: [ArcRecord]) {
         guard let floor = records.map(\.minVersion).max(),
-            records.contains(where: { $0.minVersion < floor })
+            let chosen = records.map(\.lowestVersion).max(),
+            records.contains(where: { $0.minVersion < floor || $0.lowestVersion < chosen })
         else { return nil }
         self.floor = floor
         epoch = records.reduce(0) { max($0, $1.lastChange) }
@@ -31,8 +32,7 @@ extension ArcRecord {
     static func merging(_ records: [ArcRecord]) -> ArcRecord? {
         guard var merged = records.first else { return nil }
         guard records.contains(where: { !$0.agrees(with: merged) }) else { return merged }
-        merged.minVersion = records.reduce(merged.minVersion) { max($0, $1.minVersion) }
-        merged.epoch = records.reduce(merged.epoch) { max($0, $1.epoch) }
+        for record in records { merged.raise(to: record) }
         // A minimum version from the record's own epoch means that the owner started empty then,
         // which late answers rely on. Restamped items are older than that.
         merged.epoch = max(merged.epoch, merged.minVersion.epoch + 1)

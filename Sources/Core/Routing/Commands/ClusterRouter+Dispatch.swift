@@ -91,7 +91,10 @@ extension ClusterRouter {
             if let result { return .answered(result, isFromRegion: true) }
         }
         let queue = queue(of: &connection)
+        let isChosen = isChosen(command.key)
+        // Only the owner knows of a fill, so a read that may need the backup node waits for none.
         if let fillMilliseconds, fillMilliseconds > 0,
+            !isChosen || forwarder.links.inFlight(at: member) != .max,
             awaitFill(command, milliseconds: fillMilliseconds, of: queue, behind: &reply)
         {
             return .awaitsFill
@@ -103,7 +106,7 @@ extension ClusterRouter {
         }
         if case .retrieval(let verb, let exptime, isPart: false) = command.form {
             var sent = PeerCommand(verb, command.hash, ForwardFailure(verb, isPart: false))
-            sent.isToHolder = isToHolder
+            (sent.isToHolder, sent.isChosen) = (isToHolder, isChosen)
             let text =
                 line
                 ?? self.line.loneKey.line(of: command.key, command.hash, verb, exptime: exptime)
@@ -120,14 +123,16 @@ extension ClusterRouter {
         _ command: KeyedCommand, to member: Int, isToHolder: Bool,
         of connection: ConnectionNumber, behind reply: inout ReplyBuffer
     ) {
-        let (key, hash) = (command.key, command.hash)
+        let (key, hash, isChosen) = (command.key, command.hash, isChosen(command.key))
         switch command.form {
         case .retrieval(let verb, let exptime, _):
-            gather(key, hash, verb, exptime: exptime, for: member, of: connection, behind: &reply)
+            gather(
+                key, hash, verb, exptime: exptime, isChosen: isChosen, for: member, of: connection,
+                behind: &reply)
         case .text(let received), .plainMetaGet(let received):
             let input = received.input
             var sent = PeerCommand(received.command.pointee, hash, in: input.bytes)
-            sent.isToHolder = isToHolder
+            (sent.isToHolder, sent.isChosen) = (isToHolder, isChosen)
             forward(sent, received.text, to: member, of: connection, behind: &reply)
         case .binary(let received, let head):
             let (verb, isText) = (received.command.pointee.verb, Command.isText(key.bytes))
@@ -138,7 +143,7 @@ extension ClusterRouter {
             var sent = PeerCommand(
                 head.pointee.opcode.verb ?? verb, hash,
                 verb == .gets && !isText ? .metaMiss : ForwardFailure(received.command.pointee))
-            sent.isToHolder = isToHolder
+            (sent.isToHolder, sent.isChosen) = (isToHolder, isChosen)
             sent.mayFill = received.command.pointee.becomesMetaGet(isText: isText)
             forward(sent, text.unsafeBytes, to: member, of: connection, behind: &reply)
         }

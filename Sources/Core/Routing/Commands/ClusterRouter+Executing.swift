@@ -26,7 +26,7 @@ extension ClusterRouter {
     ) -> KeyPlace {
         guard isClustered else { return .here(notBefore: .lowest) }
         if barrier.isInFlight && isRead && !isPeer && barrier.covers(key) { return .withheld }
-        return clusterPlace(key, hash, isPeer: isPeer).seen(byRead: isRead)
+        return clusterPlace(key, hash, isRead: isRead, isPeer: isPeer).seen(byRead: isRead)
     }
 
     /// Returns where a single-key command is served.
@@ -62,11 +62,25 @@ extension ClusterRouter {
     }
 
     @usableFromInline @inline(never)
-    func clusterPlace(_ key: UnsafeRawBufferPointer, _ hash: KeyHash, isPeer: Bool) -> KeyPlace {
+    func clusterPlace(_ key: UnsafeRawBufferPointer, _ hash: KeyHash, isRead: Bool, isPeer: Bool)
+        -> KeyPlace
+    {
         guard let gate else { return .withheld }
         // Until an owed delete is done, the key's reads miss and its writes wait.
         if !isPeer && outages.owes(hash) { return .unsettled }
-        return KeyPlace(ServeGate.verdict(gate, key.bytes, hash), isPeer: isPeer)
+        let place = KeyPlace(ServeGate.verdict(gate, key.bytes, hash), isPeer: isPeer)
+        guard isCareful else { return place }
+        // A miss would be wrong if the item is yet to be loaded.
+        if case .here = place, backups.loadingUntil != nil, isChosen(key) { return .unsettled }
+        guard case .moved = place, isRead, backups.isAskedAsBackup else { return place }
+        return Self.placeAsBackupNode(gate, key, hash)
+    }
+
+    @inline(never)
+    private static func placeAsBackupNode(
+        _ gate: UnsafePointer<ServeGate>, _ key: UnsafeRawBufferPointer, _ hash: KeyHash
+    ) -> KeyPlace {
+        gate.pointee.backupBound(key.bytes, hash).map { .here(notBefore: $0) } ?? .moved
     }
 
     /// Returns true if a retrieval line changes keys that a flush in flight covers.
@@ -107,6 +121,13 @@ extension ClusterRouter {
         connection.isPeer ? served?.addressBound ?? 0 : ownBound
     }
 
+    /// Like ``addressBound(of:)``, but 0 for a chosen key, which is never hidden.
+    public func addressBound(of connection: RoutedConnection, _ key: UnsafeRawBufferPointer)
+        -> UInt64
+    {
+        isChosen(key) ? 0 : addressBound(of: connection)
+    }
+
     /// Executes a command on a key that this node serves, unless the command must wait.
     ///
     /// - Parameters:
@@ -121,12 +142,22 @@ extension ClusterRouter {
         _ command: KeyedCommand, of connection: inout RoutedConnection, notBefore: Version,
         in shard: inout ShardInstance, reply: inout ReplyBuffer
     ) -> Execution {
-        if hasDeferred, isBehindDeferred(command.hash, connection) {
-            // The earlier invalidation may already have finished on another event loop. Queuing is
-            // still safe, because a new invalidation completes at once if no node holds a copy.
-            return enqueue(command, of: &connection, in: &shard)
+        if isCareful,
+            let execution = executeCarefully(
+                command, of: &connection, notBefore: notBefore, in: &shard, reply: &reply)
+        {
+            return execution
         }
         let moment = Moment(now, notBefore: notBefore, writtenSince: addressBound(of: connection))
+        return run(command, of: &connection, at: moment, in: &shard, reply: &reply)
+    }
+
+    /// Runs a command, unless it must wait for its key's copies.
+    @inlinable @_transparent
+    mutating func run(
+        _ command: KeyedCommand, of connection: inout RoutedConnection, at moment: Moment,
+        in shard: inout ShardInstance, reply: inout ReplyBuffer
+    ) -> Execution {
         if let result = command.read(in: &shard, at: moment, reply: &reply) { return .done(result) }
         if shard.epoch < moment.writtenSince, refusesEarlyWrite(command, connection) {
             return .skipped
@@ -172,6 +203,9 @@ extension ClusterRouter {
         case (.awaitsFill(_, let start), _):
             _ = awaitFill(command.parsed, command.text, lostFrom: start, of: queue, behind: &reply)
             return true
+        case (.held(_, let start), _):
+            hold(command, from: start, of: queue, behind: &reply)
+            return true
         case (.deferred, let head?): awaitResponse(head, command.key, of: queue, behind: &reply)
         case (_, let head?):
             if command.described.failure.isOfChange {
@@ -183,7 +217,9 @@ extension ClusterRouter {
             return true
         case (_, nil): break
         }
-        if expect(execution, command.described, isPart: command.isPart, of: queue, behind: &reply) {
+        var described = command.described
+        described.isChosen = isChosen(command.key)
+        if expect(execution, described, isPart: command.isPart, of: queue, behind: &reply) {
             return true
         }
         cutOff(&connection, behind: &reply)
@@ -225,7 +261,7 @@ extension ClusterRouter {
         // this key is reported as a miss.
         if let request, command.isPart || request.isUnordered { return .skipped }
         let deadline = request?.deadline ?? Instant(nanoseconds: .max)
-        let bound = addressBound(of: connection)
+        let bound = addressBound(of: connection, command.key)
         return deferred.enqueue(
             command.text, key: command.key.bytes, command.hash, until: deadline,
             writtenSince: bound, in: &shard)
@@ -256,7 +292,7 @@ extension ClusterRouter {
         let place = DeferredReply(
             connection: connection, command: command, request: request, isPart: isPart)
         deferred.expect(place, ticket: ticket, &forwarder)
-        hasDeferred = true
+        isCareful = true
         return true
     }
 

@@ -27,7 +27,7 @@ extension ClusterRouter {
         _ command: KeyedCommand, notBefore: Version, of connection: RoutedConnection,
         reply: inout ReplyBuffer
     ) -> CommandResult? {
-        if hasDeferred, isBehindDeferred(command.hash, connection) { return nil }
+        if isCareful, isBehindDeferred(command.hash, connection) { return nil }
         let moment = Moment(now, notBefore: notBefore, writtenSince: addressBound(of: connection))
         return readHot(command, from: .own, at: moment, &reply)
     }

@@ -31,13 +31,17 @@ extension ClusterRouter {
     ) -> ClientUpload.Start {
         let (key, hash, start) = (Array(write.key), write.hash, reply.bytes.count)
         let (command, line, request) = textLine(of: write, key)
-        let moment = Moment(now, notBefore: notBefore, writtenSince: ownBound)
+        let moment = Moment(
+            now, notBefore: notBefore, writtenSince: addressBound(of: connection, write.key))
         let isClustered = isClustered
         // A deferred command whose invalidation has finished may still have to be retried.
         guard !isBehindDeferred(hash, connection) else { return .mustBuffer }
         var upload: Upload?
         let isCopied = host.use(hash) { shard in
-            if shard.rounds.isKept(hash) { return true }
+            // A failed upload deletes the old item at once, which a backup would have to confirm.
+            if shard.rounds.isKept(hash) || shard.backups.source.covers(key.span.bytes, hash) {
+                return true
+            }
             upload = shard.beginUpload(
                 command, line: line.span.bytes, key: key.span.bytes, hash: hash, at: moment,
                 reply: &reply)
@@ -102,8 +106,10 @@ extension ClusterRouter {
             return .executed
         }
         let (line, start, host) = (done.line, reply.bytes.count, host)
-        let moment = Moment(now, notBefore: notBefore, writtenSince: ownBound)
+        let bound = key.withUnsafeBytes { addressBound(of: connection, $0) }
+        let moment = Moment(now, notBefore: notBefore, writtenSince: bound)
         var upload: Upload? = done.upload
+        var isHeld = false
         host.use(hash) { shard in
             guard let upload = upload.take() else { return }
             shard.rounds.endUpload(hash)
@@ -114,8 +120,17 @@ extension ClusterRouter {
                 collectFills(from: &shard, for: queue(of: &connection))
             }
             observe(&shard)
+            isHeld = awaitsBackup(of: hash, in: &shard)
         }
         if let request { reply.translate(from: start, request.head, key: key) }
+        if isHeld {
+            let response = key.withUnsafeBytes { key in
+                request.map { AwaitedResponse($0.head, key: key) }
+            }
+            hold(
+                PeerCommand(command.verb, hash, ForwardFailure(command)), from: start,
+                response: response, of: queue(of: &connection), behind: &reply)
+        }
         return .executed
     }
 
@@ -126,7 +141,8 @@ extension ClusterRouter {
         _ command: Command, _ text: [UInt8], _ key: [UInt8], _ hash: KeyHash, _ head: BinaryHead?,
         to place: KeyPlace?, of connection: inout RoutedConnection, behind reply: inout ReplyBuffer
     ) -> ClientUpload.End {
-        let write = PeerCommand(command.verb, hash, ForwardFailure(command))
+        var write = PeerCommand(command.verb, hash, ForwardFailure(command))
+        write.isChosen = key.withUnsafeBytes { isChosen($0) }
         let queued = connection.queue
         let route = place.map {
             chooseRoute([command], key.span.bytes, hash, $0, isAlone: false, of: queued)
@@ -171,7 +187,8 @@ extension ClusterRouter {
     ) -> Execution? {
         // Only these commands replace a value unconditionally.
         let replaces = command.verb == .set || command.verb == .metaSet
-        let deletion = PeerCommand(.metaDelete, hash, .silent)
+        var deletion = PeerCommand(.metaDelete, hash, .silent)
+        deletion.isChosen = isChosen(key)
         let place = place(key, hash, isRead: false, isPeer: connection.isPeer)
         guard case .here(let notBefore) = place else {
             // With soft answers, the deletion is owed if the key has no owner now.
@@ -186,6 +203,7 @@ extension ClusterRouter {
             return nil
         }
         let (host, moment) = (host, Moment(now, notBefore: notBefore))
+        var isHeld = false
         let execution = host.use(hash) { shard -> Execution? in
             if replaces, shard.rounds.isKept(hash) || isBehindDeferred(hash, connection) {
                 return deferDeletion(key, hash, isAwaited: !connection.isPeer, in: &shard)
@@ -195,7 +213,11 @@ extension ClusterRouter {
                 collectFills(from: &shard, for: queue(of: &connection))
             }
             observe(&shard)
+            isHeld = awaitsBackup(of: hash, in: &shard)
             return .done(CommandResult(.refused))
+        }
+        if isHeld && !connection.isPeer {
+            hold(deletion, from: reply.bytes.count, of: queue(of: &connection), behind: &reply)
         }
         guard let execution, !execution.hasRun else { return execution }
         _ = expect(execution, deletion, isPart: false, of: queue(of: &connection), behind: &reply)

@@ -65,7 +65,7 @@ extension ClusterRouter {
     private mutating func waitsForReturn(
         _ key: UnsafeRawBufferPointer, _ hash: KeyHash, _ connection: inout RoutedConnection
     ) -> Bool {
-        guard let gate, !connection.isPeer,
+        guard let gate, !connection.isPeer, !isChosen(key),
             outages.returnWait.holds(
                 key.bytes, hash, ServeGate.verdict(gate, key.bytes, hash), at: now.instant)
         else { return false }
@@ -95,22 +95,25 @@ extension ClusterRouter {
             let reader = copies.reader(of: key, hash, ownedBy: owner, gate, forwarder)
             return .member(reader, isToHolder: reader != owner)
         }
-        return ownRoute(command, place, gate, of: connection)
+        return key.withUnsafeBytes { ownRoute(command, $0, place, gate, of: connection) }
     }
 
     /// Returns the route of a command whose key this node may not serve now, and no other either.
     @inline(never)
     private mutating func ownRoute(
-        _ command: UnsafePointer<Command>, _ place: KeyPlace,
+        _ command: UnsafePointer<Command>, _ key: UnsafeRawBufferPointer, _ place: KeyPlace,
         _ gate: UnsafeMutablePointer<ServeGate>,
         of connection: ConnectionNumber?
     ) -> KeyRoute {
-        // A write waits until this node may serve its key, whereas a read misses at once.
-        guard ForwardFailure(command.pointee).isOfChange, !replies.isPeer(connection) else {
-            return .refused(place.refusal)
-        }
+        guard !replies.isPeer(connection) else { return .refused(place.refusal) }
         // A node that is not a member, but owes a delete, stands for itself after the last member.
         let own = gate.pointee.table.ownIndex ?? gate.pointee.table.topology.members.count
+        let isChange = ForwardFailure(command.pointee).isOfChange
+        if isChosen(key), isChange || !(barrier.isInFlight && barrier.covers(key)) {
+            return .member(own, isToHolder: false)
+        }
+        // A write waits until this node may serve its key, whereas a read misses at once.
+        guard isChange else { return .refused(place.refusal) }
         if place == .withheld, forwarder.outages.admits(command.pointee, at: now.instant) {
             return .member(own, isToHolder: false)
         }

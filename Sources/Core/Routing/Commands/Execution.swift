@@ -12,6 +12,8 @@ public enum Execution: Equatable, Sendable {
     ///
     /// `replyStart` is the offset of the reply that says so.
     case awaitsFill(CommandResult, replyStart: Int)
+    /// The command ran, and the reply at `replyStart` must wait for the key's backup node.
+    case held(CommandResult, replyStart: Int)
     /// The command waits for its key's copies to be invalidated; `ticket` identifies it until then.
     case deferred(ticket: UInt64)
     /// The command was rejected because too many are waiting.
@@ -22,7 +24,7 @@ public enum Execution: Equatable, Sendable {
     /// True if the shard has executed the command.
     public var hasRun: Bool {
         switch self {
-        case .done, .awaitsFill: true
+        case .done, .awaitsFill, .held: true
         case .deferred, .refused, .skipped: false
         }
     }
@@ -31,7 +33,7 @@ public enum Execution: Equatable, Sendable {
     @inlinable
     public var result: CommandResult {
         switch self {
-        case .done(let result), .awaitsFill(let result, _): result
+        case .done(let result), .awaitsFill(let result, _), .held(let result, _): result
         case .deferred, .refused, .skipped: .miss
         }
     }

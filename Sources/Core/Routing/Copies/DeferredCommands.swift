@@ -91,7 +91,8 @@ struct DeferredCommands: ~Copyable {
         let hash = KeyHash(of: fetch.key.span.bytes)
         // Provide no copy if the holder's routing table is newer, because the key may have moved.
         guard host.copiesHotKeys, let gate, epoch <= gate.table.epoch,
-            case .serve(let notBefore) = gate.verdict(fetch.key.span.bytes, hash)
+            case .serve(let notBefore) = gate.verdict(fetch.key.span.bytes, hash),
+            gate.table.allowsCopy(of: fetch.key.span.bytes, hash, on: holder)
         else { return copy }
         copy.item = host.use(hash) { shard in
             host.useSessions(at: now) {
@@ -153,6 +154,9 @@ struct DeferredCommands: ~Copyable {
         guard let queue = forwarder.replies.connections.find(reply.connection) else { return }
         var reply = reply
         if reply.request == nil { reply.slot = forwarder.reserveReply(reply.command.hash, queue) }
+        if reply.request == nil && reply.command.isChosen && reply.command.failure.isOfChange {
+            queue.pointee.keys.noteWrite(reply.command.hash, slot: reply.slot)
+        }
         queue.pointee.deferred.append(DeferredCommand(hash: reply.command.hash, ticket: ticket))
         replies[ticket] = reply
     }
@@ -175,9 +179,11 @@ struct DeferredCommands: ~Copyable {
             replies[earlier.ticket]?.isOvertaken = true
         }
         if let request = reply.request {
-            let refusal: ServeGate.Refusal = reply.isOvertaken ? .overtaken : .moved
+            let refusal: ServeGate.Refusal =
+                result.isUnconfirmed ? .unconfirmed : reply.isOvertaken ? .overtaken : .moved
             let frame = PeerFrame(
-                result.reply == nil ? .notExecuted : .reply, identifier: request,
+                result.reply == nil || result.isUnconfirmed ? .notExecuted : .reply,
+                identifier: request,
                 epoch: forwarder.epoch, deadline: forwarder.now)
             forwarder.replies.append(
                 frame, result.text(isWhole: true) ?? [refusal.rawValue] + result.command,
@@ -196,6 +202,7 @@ struct DeferredCommands: ~Copyable {
         let request = PendingRequest(
             reply.command, of: reply.connection, slot: reply.slot, isPart: reply.isPart,
             isUnordered: false, at: forwarder.now)
+        guard !result.isUnconfirmed else { return forwarder.answerFailure(request, isKnown: false) }
         if let text = result.text(isWhole: !reply.isPart) {
             if !forwarder.hasOvertaken(request) {
                 let shown = reply.command.failure == .silent ? [] : text
@@ -261,10 +268,10 @@ struct DeferredCommands: ~Copyable {
 extension DeferredResult {
     private static let end = Array("END\r\n".utf8)
 
-    /// Returns the reply text, or nil if the command was not run.
+    /// Returns the reply text, or nil if the command was not run or not confirmed.
     ///
     /// If `isWhole` is true, the reply to a retrieval includes the final `END`.
     fileprivate func text(isWhole: Bool) -> [UInt8]? {
-        reply.map { isWhole && isRetrieval ? $0 + Self.end : $0 }
+        isUnconfirmed ? nil : reply.map { isWhole && isRetrieval ? $0 + Self.end : $0 }
     }
 }

@@ -33,6 +33,11 @@ public struct DeferredResult: Sendable {
     /// The fill lease that the command won, if any.
     var grant: FillLeases.Grant?
 
+    /// The changes that the backup node must confirm before the reply is sent.
+    var awaited: AwaitedChange?
+    /// True if the backup node has not confirmed them, so that the outcome is unknown.
+    var isUnconfirmed = false
+
     /// The event loop waiting for the result, or nil if there is none.
     var loop: Int? { ticket == Self.nobody ? nil : Int(ticket >> Self.loopShift) }
 

@@ -35,6 +35,7 @@ extension ShardInstance {
                 host.run(command, in: &self, at: moment, reply: &output).isRetrieval
             // If the command won a fill lease, pass it to the client's event loop to be recorded.
             result.grant = fills.hasPendingEvents ? fills.takeGrant() : nil
+            result.awaited = awaitedChange(of: hash)
             replyBytes += output.count
             result.reply = takeFlat(&output)
             return result

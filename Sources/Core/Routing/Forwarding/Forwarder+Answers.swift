@@ -32,6 +32,10 @@ extension Forwarder {
             }
             return nil
         }
+        if frame.kind == .notExecuted, payload.first == ServeGate.Refusal.unconfirmed.rawValue {
+            if let link = links[link] { lose(request, on: link) }
+            return nil
+        }
         if request.line != PendingRequest.noLine, endWrite(request, frame, payload, link) {
             return nil
         }
@@ -87,7 +91,10 @@ extension Forwarder {
             return queue.pointee.complete(request.slot, part: Int(request.part), with: none)
         }
         let echo = queue.pointee[echoOf: request.slot]
-        let text = request.failure.reply(isKnown: isKnown, repeating: echo)
+        // A miss would tell the client that a chosen key has no item.
+        let isMiss = request.failure == .end || request.failure == .metaMiss
+        let failure = request.isChosen && isMiss ? .error : request.failure
+        let text = failure.reply(isKnown: isKnown, repeating: echo)
         for slot in request.slot..<request.slot + Int(request.readCount) {
             text.withUnsafeBytes { queue.pointee.complete(slot, with: $0) }
         }
@@ -137,9 +144,21 @@ extension Forwarder {
         _ link: Int
     ) -> Bool {
         guard let reason = payload.first.flatMap({ ServeGate.Refusal(rawValue: $0) }),
-            payload.count > 1, reason == .moved || reason == .unsettled,
-            let queue = replies.connections.find(request.connection)
+            payload.count > 1, let queue = replies.connections.find(request.connection)
         else { return false }
+        let isPassing = reason == .moved || reason == .unsettled
+        if request.waitsForOwner(outages) {
+            let text = Array(payload.dropFirst())
+            guard reason != .overtaken, parser.hash(ofKeyIn: text) == request.hash else {
+                return false
+            }
+
+            let (epoch, failed) = (reason == .moved ? epoch : 0, isPassing ? nil : link)
+            return request.failure.isOfChange
+                ? keepForRetry(request, text, epoch: epoch, failedOn: failed)
+                : repeatRead(request, text, epoch: epoch, failedOn: failed)
+        }
+        guard isPassing else { return false }
         // Do not retry a read if a later command may have overtaken it, because the read could then
         // see that command's write. This can happen if the read went to a holder and the later
         // command went to the owner.

@@ -127,9 +127,9 @@ extension Forwarder {
         if looked.pointee.hold != nil { reviewHold(of: link) }
         if let open = looked.pointee.state.open {
             if open.pointee.inFlight > 0 { loseExpired(on: link, looked, open, isReceiving) }
-            if outages.isEnabled || open.pointee.watch.isSilent {
+            if outages.isWatchful || open.pointee.watch.isSilent {
                 if looked.pointee.watch(open, &outages, at: now) {
-                    for read in open.pointee.takeReads() { fail(read, isKnown: false) }
+                    for read in open.pointee.takeReads() { lose(read, on: looked) }
                 }
                 if open.pointee.stallIfSilent() { effects.append(.suspect(link: link)) }
             }
@@ -149,7 +149,10 @@ extension Forwarder {
         on number: Int, _ link: UnsafeMutablePointer<Link>, _ open: UnsafeMutablePointer<OpenLink>,
         _ isReceiving: Bool
     ) {
-        while let late = open.pointee.takeExpired(at: now) {
+        // An owner that answers probes may be holding its replies for a silent backup node.
+        let extra = outages.hasBackups && open.pointee.isAnswering ? WaitReason.backup.timeout : nil
+        if extra != nil { outages.hasSlowReplies = true }
+        while let late = open.pointee.takeExpired(at: now, extendedBy: extra) {
             lose(late, on: link)
             // The link is not stalled if it is busy receiving a large reply.
             if isReceiving { continue }

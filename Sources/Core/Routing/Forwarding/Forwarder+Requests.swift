@@ -23,6 +23,9 @@ extension Forwarder {
         let request = PendingRequest(
             command, of: connection, slot: queue.pointee.expect(echo: command.echo),
             isUnordered: isUnordered, at: now)
+        if command.isChosen && command.failure.isOfChange {
+            queue.pointee.keys.noteWrite(command.hash, slot: request.slot)
+        }
         send(request, text, to: member, queue)
     }
 
@@ -148,7 +151,8 @@ extension Forwarder {
         over link: UnsafeMutablePointer<Link>, _ open: UnsafeMutablePointer<OpenLink>
     ) {
         var request = request
-        if request.failure.mayBeSoft && request.line == PendingRequest.noLine {
+        if (request.failure.mayBeSoft || request.isChosen) && request.line == PendingRequest.noLine
+        {
             request.line = link.pointee.lines.add(text, epoch: epoch)
         }
         links.activate(link)
@@ -166,12 +170,15 @@ extension Forwarder {
         let start = output.count
         let identifier = link.pointee.add(request)
         let header = PeerFrame(
-            request.isUnordered ? .unorderedRead : .request, payloadCount: text.count,
+            request.isToBackup ? .backupRead : request.isUnordered ? .unorderedRead : .request,
+            payloadCount: text.count,
             identifier: identifier, epoch: epoch,
             deadline: link.pointee.clockDistance.reading(at: latest))
         link.pointee.encode(header, into: &output)
         output.append(unsafe: text)
-        guard request.isUnordered && request.failure == .end && !request.waitsForFill else {
+        guard request.isUnordered && request.failure == .end && !request.waitsForFill,
+            !request.isChosen
+        else {
             return
         }
         link.pointee.beginFrame(from: start, to: output.count, of: request, at: now)

@@ -32,7 +32,9 @@ extension Forwarder {
         (retry.due, retry.epoch) = (isFirst ? now : request.nextSending(at: now), epoch)
         let failed = link.flatMap { links[$0] }
         if let failed { links.activate(failed) }
-        if !outages.soften(&retry, isWhole: isWhole, failed, parser, at: now) {
+        if request.waitsForOwner(outages) {
+            guard isWhole, prepareWait(&retry, failedOn: failed) else { return false }
+        } else if !outages.soften(&retry, isWhole: isWhole, failed, parser, at: now) {
             guard link == nil else { return false }
             retry.end = request.lastSending
         }
@@ -57,10 +59,12 @@ extension Forwarder {
     /// Resends a request to its key's current owner.
     mutating func resend(_ retry: ParkedCommand) {
         guard replies.connections.find(retry.request.connection) != nil else { return }
-        guard isWanted(retry), let key = parser.key(of: retry.text),
-            let link = findLink(toOwnerOf: key.span.bytes)
-        else { return fail(retry.request, isKnown: true) }
         var request = retry.request
+        let backup = request.isToBackup ? backup(ofKeyIn: retry.text) : nil
+        request.isToBackup = backup != nil
+        guard isWanted(retry), let key = parser.key(of: retry.text),
+            let link = backup.map({ findLink(to: $0.node) }) ?? findLink(toOwnerOf: key.span.bytes)
+        else { return fail(retry.request, isKnown: true) }
         if now >= request.lastSending { request.postponeDeadline(from: now) }
         retry.text.withUnsafeBytes { _ = dispatch(request, $0, over: link) }
     }
@@ -83,10 +87,14 @@ extension Forwarder {
 
     /// Returns the link to a key's owner, which may be this node, or nil if there is none.
     mutating func findLink(toOwnerOf key: RawSpan) -> Int? {
-        guard let table else { return nil }
-        let route = table.route(key, KeyHash(of: key))
-        guard let own = table.ownIndex, table.isOwn(route) else {
-            return links.number(at: Int(route.owner))
+        guard let owner = table?.route(key, KeyHash(of: key)).owner else { return nil }
+        return findLink(to: Int(owner))
+    }
+
+    /// Returns the link to the member with this index, which may be this node.
+    private mutating func findLink(to member: Int) -> Int? {
+        guard let table, let own = table.ownIndex, own == member else {
+            return links.number(at: member)
         }
         if let link = links.own { return link }
         let link = links.add(to: table.topology.members[own])

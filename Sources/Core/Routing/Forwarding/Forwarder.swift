@@ -27,6 +27,8 @@ public struct Forwarder: ~Copyable {
     public var links = LinkTable()
     /// The effects for the event loop to carry out, in order.
     @usableFromInline var effects: [RouterEffect] = []
+    /// The number of those effects that the loop has taken.
+    var effectsDone = 0
     /// The event loop's routing table, or nil until the node has joined a cluster.
     private(set) var table: RoutingTable?
     /// The epoch of the routing table, or 0 if there is none.

@@ -72,6 +72,8 @@ struct GatheredLine: ~Copyable {
     private(set) var connection: ConnectionNumber?
     /// True for `gat` and `gats`, which modify the items they read.
     private var changes = false
+    /// True if the line holds one chosen key, which travels alone so that it can be sent again.
+    var isChosen = false
     /// The order in which the client listed the keys.
     private var order = GatheredOrder()
 
@@ -89,11 +91,14 @@ struct GatheredLine: ~Copyable {
 
     /// Returns true if the keys gathered so far must be sent before another is added.
     ///
-    /// This happens in two cases. First, `gat` and `gats` send one key per request, because only
-    /// single-key commands can wait for an invalidation at the owner. Second, the gathered keys may
-    /// be left over from a connection that closed in the middle of a command.
-    func mustSend(before member: Int, of next: ConnectionNumber) -> Bool {
-        connection != nil && (changes && texts[member].keyCount > 0 || connection != next)
+    /// A chosen key travels alone, because it may have to go to a backup node. So does each key of
+    /// a `gat` or `gats`, because only single-key commands can wait for an invalidation at the
+    /// owner. The gathered keys may also be left over from a connection that closed in the middle
+    /// of a command.
+    func mustSend(before member: Int, isChosen: Bool, of next: ConnectionNumber) -> Bool {
+        connection != nil
+            && (changes && texts[member].keyCount > 0 || connection != next || isChosen
+                || self.isChosen)
     }
 
     /// Adds a key to the batch that is sent to its owner at the end of the command line.
@@ -136,8 +141,9 @@ struct GatheredLine: ~Copyable {
         let slot = ownHits.map { expectMerged(with: $0, queue) }
         // Send one request per owner, so that an unreachable owner affects only its own keys.
         for member in texts.indices where texts[member].keyCount > 0 {
-            let command = PeerCommand(
+            var command = PeerCommand(
                 changes ? .gat : .get, texts[member].hash, changes ? .close : .nothing)
+            command.isChosen = isChosen
             let isUnordered = !changes && queue.pointee.keys.isLineUnordered
             forwarder.recordKey(command, queue, isUnordered: isUnordered)
             let keyCount = texts[member].keyCount
@@ -145,6 +151,9 @@ struct GatheredLine: ~Copyable {
                 command, of: connection, slot: slot ?? queue.pointee.expect(keyCount),
                 isPart: true, isUnordered: isUnordered, keyCount: keyCount,
                 part: slot == nil ? PendingRequest.noPart : texts[member].part, at: forwarder.now)
+            if isChosen && changes {
+                queue.pointee.keys.noteWrite(command.hash, slot: request.slot)
+            }
             texts[member].end()
             forwarder.send(request, texts[member].bytes, to: member, queue)
         }

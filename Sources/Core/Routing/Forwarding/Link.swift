@@ -127,7 +127,7 @@ struct Link: ~Copyable {
         }
         return open.pointee.isAnswering && !open.pointee.isLagging && !isRetiring && !hasBlocked
             && hold == nil && outage == nil
-            && (!outages.isEnabled || open.pointee.watch.isIdle)
+            && (!outages.isWatchful || open.pointee.watch.isIdle)
     }
 }
 

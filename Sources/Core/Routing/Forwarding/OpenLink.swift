@@ -165,11 +165,13 @@ struct OpenLink: ~Copyable {
         while oldest < next && requests[place(of: oldest)] == nil { oldest += 1 }
     }
 
-    /// Removes and returns the oldest request if its deadline has passed.
-    mutating func takeExpired(at now: Instant) -> PendingRequest? {
-        let late = stragglers.firstIndex { $0.request.map { $0.deadline <= now } ?? false }
+    /// Removes and returns the oldest request if its deadline, plus `extra`, has passed.
+    mutating func takeExpired(at now: Instant, extendedBy extra: Duration? = nil) -> PendingRequest?
+    {
+        let limit = extra.map { now.advanced(by: .zero - $0) } ?? now
+        let late = stragglers.firstIndex { $0.request.map { $0.deadline <= limit } ?? false }
         if let late { return takeStraggler(at: late) }
-        guard oldest < next, let deadline = requests[place(of: oldest)]?.deadline, deadline <= now
+        guard oldest < next, let deadline = requests[place(of: oldest)]?.deadline, deadline <= limit
         else { return nil }
         return take(oldest)
     }

@@ -52,6 +52,11 @@ struct PendingRequest: Sendable {
     /// True for a read that waits if another client holds the fill lease.
     let waitsForFill: Bool
 
+    /// True if the request is for one key, which the cluster backs up.
+    var isChosen: Bool
+    /// True if the request goes to the key's backup node.
+    var isToBackup = false
+
     /// The value of ``part`` for a request whose reply is not merged.
     static let noPart: Int32 = -1
     /// The values of ``line`` if no command line is kept, and for a delete that has no client.
@@ -76,6 +81,7 @@ struct PendingRequest: Sendable {
         isToHolder = command.isToHolder
         mayFill = command.mayFill
         waitsForFill = command.waitsForFill
+        isChosen = command.isChosen
     }
 
     /// The time at which the client's command started.
@@ -117,6 +123,7 @@ struct PendingRequest: Sendable {
 
     /// Returns true if the two requests may share a key; false positives are possible.
     func mayShareKey(with other: PendingRequest) -> Bool {
+        if isChosen || other.isChosen { return isChosen == other.isChosen && hash == other.hash }
         // The keys of a multi-key retrieval are not tracked, so assume that they overlap.
         if isPart || other.isPart { return true }
         if readCount == 1 && other.readCount == 1 { return hash == other.hash }
@@ -174,6 +181,8 @@ public struct PeerCommand: Sendable {
     public var mayFill: Bool
     /// True if the command waits when another client holds the fill lease.
     var waitsForFill = false
+    /// True if the cluster backs up the key.
+    var isChosen = false
     /// The flags that any reply to a meta get must echo.
     public var echo: [UInt8]?
 

@@ -30,8 +30,20 @@ public struct PeerFrame: Equatable, Sendable {
         ///
         /// It is used only if the reading client has no pending write to the same keys.
         case unorderedRead
+        /// A message that is part of a backup; an empty one asks the owner for its read items.
+        case backup
+        /// A read of one key, for its backup node.
+        case backupRead
         /// A step of a restart in place; the payload is one byte.
         case restart = 40
+
+        /// True if the frame has commands for its receiver.
+        @inlinable
+        public var isRequest: Bool { self == .request || isUnordered }
+
+        /// True if the frame has only reads, which wait for no other command.
+        @inlinable
+        public var isUnordered: Bool { self == .unorderedRead || self == .backupRead }
     }
 
     /// The size of a header in bytes.
@@ -110,7 +122,7 @@ public struct PeerFrame: Equatable, Sendable {
         if case let mark = UInt8(truncatingIfNeeded: first >> 40), mark != 0 {
             noteCount = Int(first >> 48)
             guard mark == 1, noteCount > 0, noteCount <= count,
-                kind == .request || kind == .unorderedRead || kind == .reply
+                kind.isRequest || kind == .reply
             else { return nil }
         } else {
             version = UInt16(truncatingIfNeeded: first >> 48)

@@ -17,8 +17,10 @@ public enum PeerVersions {
     public static let sparingDeletes: UInt16 = 16
     /// Lets a reopened address hide older values, and adds the hashes of keys that are not ASCII.
     public static let addressBounds: UInt16 = 17
+    /// Lets a cluster back up chosen keys.
+    public static let backups: UInt16 = 18
     /// The newest version that this release supports.
-    public static let latest = addressBounds
+    public static let latest = backups
 
     /// Negotiates the version to use with the sender of `hello`.
     ///

@@ -124,7 +124,7 @@ extension PeerFrame {
         case request
         /// A command whose value is too large for this node, so the value is discarded unparsed.
         case largeRequest
-        /// A coherence, hand-off or restart message.
+        /// A coherence, hand-off, backup or restart message.
         case message
     }
 
@@ -140,11 +140,13 @@ extension PeerFrame {
         requestLimit: Int, handOffLimit: Int
     ) throws(PeerFrameError) -> Purpose {
         switch kind {
-        case .request, .unorderedRead:
+        case .request, .unorderedRead, .backupRead:
             return textCount > requestLimit ? .largeRequest : .request
         case .coherence where payloadCount <= requestLimit: return .message
         case .restart where payloadCount == 1: return .message
-        case .handOff where payloadCount <= handOffLimit: return .message
+        case .handOff where payloadCount <= handOffLimit,
+            .backup where payloadCount <= handOffLimit:
+            return .message
         default: throw .unexpected(payloadCount: payloadCount)
         }
     }

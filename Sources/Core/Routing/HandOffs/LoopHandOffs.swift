@@ -156,13 +156,13 @@ public struct LoopHandOffs {
             }
             if let item = own.incoming, item.handOff.phase == .copying {
                 shard.beginReceiving(item.handOff.id, item.arcs) {
-                    table.minVersion(table.route($0, $1))
+                    table.minVersion(of: $0, $1)
                 }
             }
             if let id = own.incoming?.handOff.id {
                 let newest = table.topology.addressBounds.newest
                 shard.raiseBounds(ofReceiving: id, newestBound: newest) {
-                    table.minVersion(table.route($0, $1))
+                    table.minVersion(of: $0, $1)
                 }
             }
         }

@@ -7,6 +7,8 @@
 //     waiting for an owner ───────────────────────────────────▶ never sent, and a delete is owed
 //     sent to a stalled owner ────────────────────────────────▶ a delete is sent right behind it
 //
+// A chosen key is never deleted for this reason: it keeps its old value, or gets the late one.
+//
 // Many clients close right after a write without waiting for the reply, so a hang-up alone proves
 // nothing. It counts only after a wait in which a client may have timed out.
 public import MemcacheProtocol
@@ -120,7 +122,7 @@ extension Forwarder {
         line: [UInt8], began: Instant, end: Instant
     )] {
         func isValue(_ request: PendingRequest) -> Bool {
-            request.connection == connection && request.verb.hasDataBlock
+            request.connection == connection && request.verb.hasDataBlock && !request.isChosen
         }
         var found = waits.parked.all.filter { $0.link != nil && isValue($0.request) }
             .map {

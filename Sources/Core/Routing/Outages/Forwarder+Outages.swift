@@ -9,7 +9,7 @@ extension Forwarder {
         isWhole: Bool = true
     ) -> Bool {
         let isHeld =
-            outages.isEnabled && request.failure.mayBeSoft
+            (request.isChosen || outages.isEnabled && request.failure.mayBeSoft)
             && keepForRetry(request, Array(text), epoch: 0, failedOn: link, isWhole: isWhole)
         if !isHeld { fail(request, isKnown: true) }
         return isHeld
@@ -33,6 +33,7 @@ extension Forwarder {
         guard request.line != PendingRequest.owedDelete else {
             return outages.deleteResults.append((request.slot, nil))
         }
+        if request.waitsForOwner(outages) { return lose(chosen: request, on: link) }
         guard let write = link.pointee.doubt(request, parser),
             outages.admitsWrite(isNew: false, at: now), park(write)
         else { return fail(request, isKnown: false) }
@@ -44,7 +45,7 @@ extension Forwarder {
         _ request: PendingRequest, _ frame: PeerFrame, _ payload: UnsafeRawBufferPointer,
         _ link: Int
     ) -> Bool {
-        let isSoft = outages.isEnabled
+        let isSoft = outages.isEnabled && !request.waitsForOwner(outages)
         switch links[link]?.pointee.endWrite(request, frame, payload, parser, isSoft: isSoft) {
         case .ordinary, nil: return false
         case .owedDelete(let epoch): outages.deleteResults.append((request.slot, epoch))

@@ -19,7 +19,7 @@ extension Link {
         _ request: PendingRequest, _ frame: PeerFrame, _ payload: UnsafeRawBufferPointer,
         _ parser: RequestParser, isSoft: Bool
     ) -> WriteEnd {
-        if frame.kind == .reply { outage = nil }
+        if frame.kind == .reply && request.failure.isOfChange { outage = nil }
         guard request.line != PendingRequest.owedDelete else {
             let isDone = frame.kind == .reply && !payload.dropFirst(6).starts(with: "_ERROR".utf8)
             return .owedDelete(epoch: isDone ? frame.epoch : nil)

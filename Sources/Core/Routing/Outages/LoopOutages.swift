@@ -78,7 +78,9 @@ struct LoopOutages {
 
     private mutating func intercept(_ retry: ParkedCommand, _ forwarder: inout Forwarder) -> Bool {
         let request = retry.request
-        guard request.failure.isOfChange, forwarder.isWanted(retry) else { return false }
+        guard request.failure.isOfChange || request.isChosen, forwarder.isWanted(retry) else {
+            return false
+        }
         let queue = forwarder.replies.connections.find(request.connection)
         let hasGivenUp = queue?.pointee.hasGivenUp == true
         // A reply that has begun cannot become an early answer.

@@ -7,6 +7,10 @@ internal import Primitives
 struct OutageState {
     /// True if the cluster gives soft answers.
     private(set) var isEnabled = false
+    /// True if the cluster backs up some keys.
+    private(set) var hasBackups = false
+    /// True if silent links must be noticed before their requests time out.
+    private(set) var isWatchful = false
     /// The owed deletes that have ended since `LoopOutages` last looked.
     ///
     /// `epoch` is that of the owner's table, or nil if the delete is not confirmed.
@@ -29,7 +33,11 @@ struct OutageState {
     private var leaseless: Outage?
 
     /// Records a new routing table.
-    mutating func install(_ table: RoutingTable) { isEnabled = table.topology.ring.answersSoftly }
+    mutating func install(_ table: RoutingTable) {
+        isEnabled = table.topology.ring.answersSoftly
+        hasBackups = !table.topology.ring.backups.isEmpty
+        isWatchful = isEnabled || hasBackups
+    }
 
     /// Returns true for a second after the first write that found no routing table.
     mutating func isStarting(at now: Instant) -> Bool {
@@ -49,7 +57,12 @@ struct OutageState {
     ///
     /// A node that stays without a lease gives errors, so that its clients move to another node.
     mutating func admitsWrite(isNew: Bool, at now: Instant) -> Bool {
-        isEnabled && (hasLease || leaseless.admitsWrite(isNew: isNew, at: now))
+        isEnabled && admitsWaiting(isNew: isNew, at: now)
+    }
+
+    /// Returns false if this node has had no lease for so long that no command waits any more.
+    mutating func admitsWaiting(isNew: Bool, at now: Instant) -> Bool {
+        hasLease || leaseless.admitsWrite(isNew: isNew, at: now)
     }
 
     /// Returns true if a new command on a key that this node may not serve should wait.

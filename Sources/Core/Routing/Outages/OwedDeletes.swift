@@ -111,11 +111,12 @@ struct OwedDeletes {
 
     private static func ownership(of key: [UInt8], _ forwarder: borrowing Forwarder) -> Ownership? {
         guard let table = forwarder.table else { return nil }
-        let route = table.route(key.span.bytes, KeyHash(of: key.span.bytes))
-        let epoch = table.arcEpoch(route)
+        let hash = KeyHash(of: key.span.bytes)
+        let route = table.route(key.span.bytes, hash)
+        let (epoch, lowest) = (table.arcEpoch(route), table.minVersion(of: key.span.bytes, hash))
         return Ownership(
             owner: table.topology.members[Int(route.owner)].id,
-            emptySince: table.minVersion(route) >= Version(epoch: epoch, counter: 0) ? epoch : 0)
+            emptySince: lowest >= Version(epoch: epoch, counter: 0) ? epoch : 0)
     }
 
     // MARK: Delivering

@@ -58,7 +58,7 @@ struct SlowReply: Sendable {
 extension Forwarder {
     /// Sends the early bytes that are due for the writes that wait for a lost or silent owner.
     @inline(never)
-    mutating func continueSlowReplies() {
+    mutating func continueSlowReplies(_ held: borrowing HeldReplies) {
         guard now >= outages.nextSlowCheck else { return }
         outages.nextSlowCheck = now.advanced(by: .milliseconds(LinkWatch.checkMilliseconds / 2))
         // A write that was not sent is answered after 0.4 s, and only a delete waits longer.
@@ -70,6 +70,11 @@ extension Forwarder {
             let isLost = open.pointee.watch.silence >= Outage.deleteWaitNanoseconds
             open.pointee.forEach { if $0.line >= 0 { writes.append(($0, isLost)) } }
         }
+        if outages.hasBackups {
+            writes += chosenWrites(held).map {
+                ($0, now.nanoseconds - $0.beganAt.nanoseconds >= Outage.deleteWaitNanoseconds)
+            }
+        }
         outages.hasSlowReplies = !writes.isEmpty
         for (request, isLost) in writes where request.failure == .error && outages.isEnabled {
             let word: SlowReply.Word? =
@@ -79,5 +84,17 @@ extension Forwarder {
             else { continue }
             replies.markDirty(queue)
         }
+    }
+
+    /// Returns the writes of chosen keys that have long waited for an owner or its backup node.
+    private func chosenWrites(_ held: borrowing HeldReplies) -> [PendingRequest] {
+        let time = now.advanced(by: .nanoseconds(-Outage.waitNanoseconds))
+        var writes = held.requests(since: time) + waits.parked[.owner].map(\.request)
+        for number in links.active {
+            links[number]?.pointee.state.open?.pointee.forEach {
+                if $0.beganAt <= time { writes.append($0) }
+            }
+        }
+        return writes.filter { $0.isChosen }
     }
 }

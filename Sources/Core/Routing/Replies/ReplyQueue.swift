@@ -178,6 +178,12 @@ struct ReplyQueue: ~Copyable {
         complete(number, count: count) { $0.append(contentsOf: bytes) }
     }
 
+    /// Stores a reply that is in the client's own protocol already.
+    mutating func complete(_ number: Int, withResponse bytes: [UInt8]) {
+        responses?[number] = nil
+        complete(number) { $0 += bytes }
+    }
+
     /// Fills slots for a binary client, converting each reply to a binary response.
     @inline(never)
     private mutating func completeResponses(_ number: Int, _ reply: PeerReply, _ count: Int) {

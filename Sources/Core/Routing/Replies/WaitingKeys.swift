@@ -25,6 +25,20 @@ struct WaitingKeys {
     /// `isFollowed` is true once another command on that key has been sent.
     private var first: (hash: KeyHash, isFollowed: Bool) = (KeyHash(value: 0), false)
 
+    /// The bits of the keys that have pending writes, and the reply slot of the latest write.
+    private var written: (bits: UInt64, slot: Int) = (0, -1)
+
+    /// Records a write of a chosen key.
+    mutating func noteWrite(_ hash: KeyHash, slot: Int) {
+        written = (written.bits | 1 &<< hash.value, max(written.slot, slot))
+        markOrdered(hash)
+    }
+
+    /// Returns true if a chosen key may have been written by a command after this reply slot.
+    func isWritten(_ hash: KeyHash, after slot: Int) -> Bool {
+        written.slot > slot && written.bits & 1 &<< hash.value != 0
+    }
+
     /// Returns true if a command on this key may be pending.
     func mayWait(for hash: KeyHash) -> Bool {
         waiting[Int(hash.value & 3)] & 1 &<< (hash.value &>> 2) != 0
@@ -72,5 +86,6 @@ struct WaitingKeys {
         guard hasOrdered else { return }
         hasOrdered = false
         ordered = InlineArray(repeating: 0)
+        written.bits = 0
     }
 }

@@ -4,7 +4,7 @@
 //
 //     pause  a connection, whose next command stays unread     until `unpause`
 //     park   a command, which has a slot in its reply queue    until `wake`
-//     hold   the reply to a command that has run               until a given time
+//     hold   the reply to a command that has run               until a time or a confirmation
 
 /// The event that a paused connection, a parked command or a held reply waits for.
 public enum WaitReason: UInt8, CaseIterable, Sendable {
@@ -48,6 +48,8 @@ public enum WaitReason: UInt8, CaseIterable, Sendable {
 
     /// A hand-off must catch up with the writes that a peer forwards.
     case throttle
+    /// The backup node must confirm the state of the key.
+    case backup
 
     /// The longest wait, or nil if what it waits for has a deadline of its own.
     var timeout: Duration? {
@@ -65,6 +67,8 @@ public enum WaitReason: UInt8, CaseIterable, Sendable {
         case .fill: .milliseconds(ClusterRouter.longestWaitMilliseconds)
         // This must stay below the sender's timeout.
         case .throttle: .milliseconds(400)
+        // A silent backup node is replaced in about half this time.
+        case .backup: .seconds(4)
         }
     }
 
@@ -85,7 +89,7 @@ public enum WaitReason: UInt8, CaseIterable, Sendable {
 
 /// A set of reasons to wait.
 struct WaitReasons {
-    private var bits: UInt16 = 0
+    private var bits: UInt32 = 0
 
     var isEmpty: Bool { bits == 0 }
 

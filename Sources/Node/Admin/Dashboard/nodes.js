@@ -75,6 +75,7 @@ function showNodes(loads) {
   const cluster = state.cluster;
   write(byId("consensus"), cluster
     ? `Epoch ${cluster.epoch}, term ${cluster.term}, commit index ${cluster.commit_index}, ${count(cluster.voters, "voter", "voters")}`
+      + (cluster.protected_share === null ? "" : `, ${Math.floor(100 * cluster.protected_share)} % of the backed-up keys protected`)
     : "Standalone node");
 }
 

@@ -153,6 +153,7 @@ struct PeerRequestRefusal {
     /// The request ID assigned by the sender.
     let identifier: UInt64
     let reason: ServeGate.Refusal
+    let text: PeerRequestEnd
 }
 
 extension BatchEntry {

@@ -228,7 +228,9 @@ extension DataLoop {
     }
 
     /// Deletes the old item when the value that would replace it is too large to store.
-    mutating func refuseLargeValue(_ command: Command, window: Int, slot: Int) {
+    mutating func refuseLargeValue(
+        _ command: Command, window: Int, slot: Int, isAbandoned: Bool = false
+    ) {
         let sent = UnsafeRawBufferPointer(
             start: windows[window].base + command.key.lowerBound, count: command.key.count)
         var key = sent
@@ -236,6 +238,9 @@ extension DataLoop {
             let space = batch.decodedKey(slot)
             guard let count = Base64.decode(sent.bytes, into: space) else { return }
             key = UnsafeRawBufferPointer(rebasing: space[0..<count])
+        }
+        guard !isAbandoned else {
+            return deleteItem(abandonedBy: command, key: key, windows[window].connection)
         }
         deleteReplacedItem(of: command, key: key, windows[window].connection)
     }

@@ -120,13 +120,14 @@ extension DataLoop {
         if UnsafeSwitches.active.contains(.ignoresDeadlines) {
             frame.deadline = Instant(nanoseconds: .max)
         }
+        let start = windows[window].parsed
+        let text = PeerRequestEnd(start: UInt32(start), byteCount: UInt32(frame.textCount))
         if let refusal = router.refusal(of: frame) {
             return appendStep(
                 .requestRefused(
-                    PeerRequestRefusal(identifier: frame.identifier, reason: refusal)),
+                    PeerRequestRefusal(identifier: frame.identifier, reason: refusal, text: text)),
                 window, .get)
         }
-        let start = windows[window].parsed
         if frame.noteCount > 0 {
             guard connection.state.readsCommands, let node = connection.pointee.node else { return }
             let note = UnsafeRawBufferPointer(
@@ -138,7 +139,7 @@ extension DataLoop {
         let isOfReads = windows[window].isAtRead
         let request = PeerRequestStart(
             identifier: frame.identifier, deadline: frame.deadline,
-            isUnordered: frame.kind == .unorderedRead)
+            isUnordered: frame.kind.isUnordered)
         appendStep(.requestStart(request), window, .get)
         while windows[window].parsed < windows[window].count {
             // A frame may hold several commands only if all are reads, because refusing the frame
@@ -164,8 +165,7 @@ extension DataLoop {
             }
         }
         if batch.isFull { runBatch() }
-        let end = PeerRequestEnd(start: UInt32(start), byteCount: UInt32(frame.textCount))
-        appendStep(.requestEnd(end), window, .get)
+        appendStep(.requestEnd(text), window, .get)
     }
 
     /// Executes a step that begins, ends or refuses a peer's request.
@@ -188,7 +188,11 @@ extension DataLoop {
                 UnsafeRawBufferPointer(start: start, count: Int(request.byteCount)),
                 of: router.queue(of: connection), into: &clients.reply)
         case .requestRefused(let request):
-            router.refuse(request.identifier, request.reason, into: &clients.reply.bytes)
+            let start = windows[Int(entry.pointee.window)].base + Int(request.text.start)
+            router.refuse(
+                request.identifier, request.reason,
+                text: UnsafeRawBufferPointer(start: start, count: Int(request.text.byteCount)),
+                into: &clients.reply.bytes)
         default: assertionFailure("\(entry.pointee.step) is not part of a request's frame")
         }
     }

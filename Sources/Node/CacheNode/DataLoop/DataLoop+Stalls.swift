@@ -48,15 +48,22 @@ extension DataLoop {
             case .command(let local), .binary(let local):
                 clients.assignReplyBuffer(for: connection, &router)
                 let write = batch.commands[Int(local.command)]
-                deleteReplacedItem(of: write.abandoned, key: local.key.bytes, connection)
+                deleteItem(abandonedBy: write, key: local.key.bytes, connection)
             default: break
             }
         }
     }
 
+    /// Deletes the item that an abandoned write was to replace, unless its key is backed up.
+    mutating func deleteItem(
+        abandonedBy write: Command, key: UnsafeRawBufferPointer, _ connection: ConnectionPointer
+    ) {
+        if !router.isChosen(key) { deleteReplacedItem(of: write.abandoned, key: key, connection) }
+    }
+
     /// Refuses the value of a text client that has given up.
     mutating func refuseAbandonedValue(_ command: Command, window: Int, slot: Int) {
-        refuseLargeValue(command.abandoned, window: window, slot: slot)
+        refuseLargeValue(command, window: window, slot: slot, isAbandoned: true)
         if command.reportsErrors { clients.reply.bytes.append(Command.abandonedError) }
     }
 
@@ -65,7 +72,7 @@ extension DataLoop {
     {
         let (command, key, head) = (upload.command, upload.key, upload.request?.head)
         router.abandonUpload(upload)
-        key.withUnsafeBytes { deleteReplacedItem(of: command.abandoned, key: $0, connection) }
+        key.withUnsafeBytes { deleteItem(abandonedBy: command, key: $0, connection) }
         if let head {
             head.appendError(.tooLarge, to: &clients.reply.bytes)
         } else if command.reportsErrors {

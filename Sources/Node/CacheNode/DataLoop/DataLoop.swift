@@ -302,6 +302,7 @@ struct DataLoop: ~Copyable {
             clients.reviewAccounts(&router)
             sampling.tendRegions(router, at: time.instant)
             traffic.sweepCopies(clients, router)
+            traffic.tendBackups(clients, &router)
             if !clients.streams.isEmpty { clients.hasRunnableStream = true }
             if number == 0 { traffic.flushIfDue(at: time) }
             traffic.countRanges(router, at: time.instant)

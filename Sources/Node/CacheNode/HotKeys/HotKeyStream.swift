@@ -12,6 +12,7 @@ internal import Primitives
 internal import Routing
 internal import Storage
 internal import Synchronization
+internal import ControlPlane
 
 /// Waits for the hot-key thread's answer, adds current item details and sends it as JSON.
 struct HotKeyStream: ReplyStream {
@@ -84,6 +85,8 @@ struct HotKeyStream: ReplyStream {
             json.add("time_unix_s", Int(now.unixSeconds))
             json.add("nodes", Self.nodes(of: answer, shared))
             json.add("down", Self.membersThatAreDown(shared))
+            let protection = shared.cluster?.metrics.withLock { $0.problems.protection }
+            json.add("protected_share", optional: protection?.reportedShare)
             json.add("hot_keys", rows)
             json.add("events", answer.events.map { event($0, shared) })
         }

@@ -8,6 +8,7 @@ internal import Primitives
 internal import Raft
 internal import Routing
 internal import Synchronization
+internal import ControlPlane
 
 extension MetricList {
     mutating func addCluster(_ shared: NodeShared) {
@@ -55,6 +56,10 @@ extension MetricList {
     }
 
     private mutating func addHandOffs(_ figures: ClusterMetrics) {
+        gauge(
+            "kiln_backup_unprotected_ratio",
+            "Share of the backed-up keys that the loss of one machine would lose.",
+            1 - (figures.problems.protection?.share ?? 1))
         let counts = figures.counters
         add(
             "kiln_handoffs", "Arc hand-offs in progress in the cluster.", .gauge, by: "phase",

@@ -155,6 +155,16 @@ extension MetricList {
         counter(
             "kiln_forwards_resent_total", "Requests resent after a routing table change.",
             totals[.resentRequests])
+        add(
+            "kiln_backup_items_total", "States of keys that were sent or stored as backups.",
+            .counter, by: "side",
+            [("sent", totals[.backupsSent]), ("stored", totals[.backupsStored])])
+        counter(
+            "kiln_backup_reads_total", "Reads that came to this node in place of a lost owner.",
+            totals[.backupReads])
+        gauge(
+            "kiln_backup_held_replies", "Replies that wait for the backup node's confirmation.",
+            totals[.heldReplies])
         counter(
             "kiln_handoff_bytes_total", "Bytes sent to hand-off targets, including items.",
             totals[.handOffBytes])

@@ -9,6 +9,7 @@ internal import Placement
 internal import Primitives
 internal import Storage
 internal import Synchronization
+internal import ControlPlane
 
 extension NodeView {
     func askForOverview(_ then: @escaping @Sendable (@escaping UnspokenAnswer) -> Void) {
@@ -69,6 +70,7 @@ extension NodeView {
         json.add("members", members)
         json.add("serve_lease_ms", Int(max(0, left) / 1_000_000))
         json.add("unprotected_because", optional: figures.problems.unprotectedKeys?.reason)
+        json.add("protected_share", optional: figures.problems.protection?.reportedShare)
         return json
     }
 

@@ -112,6 +112,7 @@ final class LoopHost: RouterHost {
             shared.logger.warning(
                 "\(handOff) was aborted: the target is not accepting items, so the keys stay here"
             )
+        case .backup(let report): clustered.cluster.post(.backup(report))
         case .itemsRestamped(let epoch): clustered.cluster.post(.itemsRestamped(epoch: epoch))
         case .sentHandOffBytes(let count): shared.counters[loop].add(.handOffBytes, count)
         case .copyEnded(let hash):

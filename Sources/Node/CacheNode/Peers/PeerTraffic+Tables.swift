@@ -68,6 +68,21 @@ extension PeerTraffic {
         cluster.ranges.put(done.tallies, loop: number)
     }
 
+    /// Does the router's periodic work for backups, and updates their counters.
+    func tendBackups(_ clients: borrowing LoopClients, _ router: inout ClusterRouter) {
+        guard router.hasBackups else { return }
+        router.tendBackups()
+        var (sent, stored) = (UInt64(0), UInt64(0))
+        shards.forEach(of: number, among: shared.configuration.threads) {
+            sent &+= $0.backups.source.itemCount
+            stored &+= $0.backups.storedCount
+        }
+        clients.counters.set(.backupsSent, to: sent)
+        clients.counters.set(.backupsStored, to: stored)
+        clients.counters.set(.backupReads, to: router.backupCounts.reads)
+        clients.counters.set(.heldReplies, to: UInt64(router.backupCounts.held))
+    }
+
     /// Removes stale copies from the loop's shards and updates the copy counters.
     func sweepCopies(_ clients: borrowing LoopClients, _ router: borrowing ClusterRouter) {
         guard shared.coherence != nil else { return }

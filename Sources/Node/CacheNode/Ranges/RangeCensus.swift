@@ -63,7 +63,9 @@ struct RangeCensus {
         let key = store.key(of: item)
         let route = table.route(key, KeyHash(value: 0))
         // Skip stale items from an earlier period in which this node owned the range.
-        guard table.isOwn(route), version >= table.minVersion(route) else { return }
+        guard table.isOwn(route), version >= table.minVersion(of: key, KeyHash(value: 0)) else {
+            return
+        }
         var tally = tallies.byRange.removeValue(forKey: Int(route.arc)) ?? RangeTally()
         tally.items += Double(stride)
         tally.met += 1

@@ -2,6 +2,7 @@
 internal import Coherence
 internal import NodeControl
 internal import NodeTransport
+internal import ControlPlane
 
 extension StatusFacts {
     /// The requests per second below which no key overloads a node.
@@ -75,9 +76,26 @@ extension StatusFacts {
                     "Rebalancing is paused.", "A node that stops hands no items over.",
                     run: "rebalance resume"))
         }
+        let protection = cluster.problems.protection
+        if let protection, !protection.isComplete {
+            let isAlone = protection.owners.contains { $0.node == nil }
+            checks.append(
+                .warning(
+                    "Only \(Self.percent(protection.share)) of the backed-up keys are protected.",
+                    isAlone
+                        ? "Backups need a second node that owns keys."
+                        : "The others are moving or being copied. Stop no node until that is done.",
+                    run: isAlone ? "members" : "backup --wait"))
+        }
         guard checks.isEmpty else { return checks }
         let share = Self.percent(shares.max() ?? 1)
-        return [.ok("The loss of one machine costs the items that it owns, at most \(share).")]
+        let kept = protection.map { " Backups protect \(BackupPattern.list($0.prefixes))." } ?? ""
+        guard protection?.prefixes.contains([]) != true else {
+            return [.ok("Backups protect all keys against the loss of one machine.")]
+        }
+        return [
+            .ok("The loss of one machine costs the items that it owns, at most \(share).\(kept)")
+        ]
     }
 
     /// Says whether clients can read stale values.

@@ -62,6 +62,8 @@ package struct NodeVerb: Equatable {
         NodeVerb("after-outage"), NodeVerb("after-outage auto", "", .administrators),
         NodeVerb("after-outage forget", "", .administrators),
         NodeVerb("after-outage keep", "", .administrators),
+        NodeVerb("backup"), NodeVerb("backup add", "PREFIX*..", .administrators),
+        NodeVerb("backup remove", "PREFIX*..", .administrators),
         // Needs only the right to delete keys, which `kiln migrate` has from any machine.
         NodeVerb("discard-absent"),
         NodeVerb("forget", "NAME", .administrators), NodeVerb("leave", "", .administrators),

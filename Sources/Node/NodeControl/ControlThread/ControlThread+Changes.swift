@@ -17,6 +17,7 @@ extension ControlThread {
             let text =
                 switch reason {
                 case nil: change?.done
+                case .impossible where words.first == "backup": "nothing changed: the list is full"
                 case .impossible: "nothing changed: at least one member must own keys"
                 default: change?.wasSo
                 }
@@ -80,6 +81,11 @@ struct ChangeText: Equatable {
         case ("after-outage", let setting):
             let text = "after-outage is now \(setting) on all nodes"
             self.init(text, orElse: text)
+        case ("backup", let action):
+            let list = words.dropFirst(2).joined(separator: " ")
+            self.init(
+                action == "add" ? "now backed up: \(list)" : "no longer backed up: \(list)",
+                orElse: "the list of backed-up keys is unchanged")
         case ("follow", let mode):
             let text = "the follow mode is now \(mode); `kiln clients` shows the effect"
             self.init(text, orElse: text)

@@ -145,6 +145,9 @@ extension ControlThread {
         case .follow(let function, _): "keys will move to where clients ask for them by \(function)"
         case .beginCrossing: "the crossing to another placement of keys has begun"
         case .endCrossing: "the crossing to another placement of keys is complete"
+        case .backUp(let added, let removed): Self.backupChange(adding: added, removing: removed)
+        case .backup(_, let owner):
+            "\(name(of: owner)) gets another backup node, because its former one confirmed nothing"
         case .afterOutage(let setting): "after-outage is now \(setting.name)"
         case .forgetItems(let address, let setting, _): AfterOutageText.event(address, setting)
         case .clientRouting(let routing): AfterOutageText.event(routing)
@@ -282,7 +285,7 @@ extension Event {
             switch command {
             case .join, .admit, .remove: .member
             case .flush, .flushPrefixes, .forgetItems: .flush
-            case .newEpoch, .followMode, .tell, .answer, .afterOutage: .cluster
+            case .newEpoch, .followMode, .tell, .answer, .afterOutage, .backUp, .backup: .cluster
             case .pin, .unpin: .hotKey
             case .lock: .lock
             default: .move

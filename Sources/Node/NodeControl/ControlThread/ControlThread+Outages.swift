@@ -39,9 +39,11 @@ extension ControlThread {
     /// Evicts the items of a node that is about to leave, if the cluster will forget them all.
     ///
     /// If they were handed off, they would displace valid items on the other nodes. The
-    /// hand-offs still run, and carry the fencing tokens and later writes.
+    /// hand-offs still run, and carry the fencing tokens and later writes. Chosen keys are never
+    /// forgotten, so nothing is evicted in a cluster with backups.
     func evictItemsToBeForgotten() {
         guard let topology = instance.topology, topology.ring.afterOutage != .keep,
+            topology.ring.backups.isEmpty,
             let own = topology.members.first(where: { $0.id == instance.id }),
             AddressKeys(of: own, in: topology).includeAllOwned
         else { return }
@@ -55,7 +57,7 @@ extension ControlThread {
         let configuration = cluster.configuration
         let warnings =
             configuration.foundingOptions.map { $0.warning(in: topology) }
-            + [AfterOutageText.warning(configuration, topology.ring.afterOutage)]
+            + [AfterOutageText.warning(configuration, topology.ring.afterOutage), ignoredBackups]
         return warnings.compactMap { $0 }
     }
 

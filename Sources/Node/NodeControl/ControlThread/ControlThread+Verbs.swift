@@ -67,6 +67,7 @@ extension ControlThread {
         case ("outage-answers", 1): describeOutageAnswers(request)
         case ("outage-answers", 2) where words[1] == "soft" || words[1] == "errors":
             ask(.answer(softly: words[1] == "soft"), request)
+        case ("backup", _): backup(Array(words.dropFirst()), request)
         case ("after-outage", 1...2): afterOutage(words.dropFirst().first, request)
         case ("clients", 1), ("follow", 1...2): answerAboutClients(words, request)
         case ("leave", 1): leave(request)
@@ -135,6 +136,7 @@ extension ControlThread {
         case .noSuchMember: "there is no member of that name"
         case .memberAlive: "that member is alive: let it leave"
         case .noCluster: "this node belongs to no cluster yet"
+        case .olderRelease: "a member runs an older release: upgrade it first (see `kiln members`)"
         case .notFollowing:
             "the cluster does not follow its clients: that needs xxh3 placement and kiln follow on"
         }

@@ -239,6 +239,7 @@ final class ControlThread {
             case .copiesRecalled: endRecall()
             case .linkClosed(let id): step(.linkClosed(id))
             case .handOff(let report): step(.handOff(report))
+            case .backup(let report): step(.backup(report))
             case .itemsRestamped(let epoch): step(.itemsRestamped(epoch: epoch))
             case .request(let request): handleRequest(request)
             case .abandoned(let request): abandon(request)

@@ -1,5 +1,5 @@
 // Cluster metrics, which the control thread publishes ten times a second for other threads.
-internal import ControlPlane
+package import ControlPlane
 internal import NodeTransport
 internal import Placement
 internal import Raft
@@ -76,6 +76,10 @@ package struct Problems: Sendable {
     package var unprotectedKeys: (reason: String, cure: String)?
     /// The running members of an older release than the newest among them.
     package var outdated: [String] = []
+    /// The protection of the chosen keys; nil if the cluster backs up none.
+    package var protection: Protection?
+    /// The state from which ``protection`` was computed, which takes long in a large cluster.
+    fileprivate var protectionBasis: (index: UInt64, down: [String])?
 }
 
 extension ClusterMetrics {
@@ -129,6 +133,11 @@ extension ClusterMetrics {
             return OutageProtection(topology, control).warning.map { ($0, cure.name) }
         }
         problems.outdated = Self.outdated(among: swim.members + [swim.myself])
+        let basis = (index: instance.appliedIndex, down: down.map(\.name))
+        if problems.protectionBasis.map({ $0 != basis }) ?? true {
+            problems.protectionBasis = basis
+            problems.protection = instance.protection.flatMap { $0.prefixes.isEmpty ? nil : $0 }
+        }
         firstShare.update(instance, at: control.now)
     }
 }

@@ -53,6 +53,8 @@ package enum ControlMail: Sendable {
     case linkClosed(NodeID)
     /// The progress of a hand-off on this node.
     case handOff(HandOffReport)
+    /// The state of this node's backup.
+    case backup(BackupReport)
     /// All shards have completed the restamping of this epoch.
     case itemsRestamped(epoch: UInt64)
     /// Requests replicas of one of this node's arcs on the given nodes.

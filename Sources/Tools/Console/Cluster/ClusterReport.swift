@@ -23,6 +23,8 @@ public struct ClusterReport: Report {
         public static let rebalancing = Kind(answer: RebalancingAnswer.self, hasHead: true)
         /// `kiln outage-answers`.
         public static let outageAnswers = Kind(answer: OutageSettingAnswer.self)
+        /// `kiln backup`.
+        static let backup = Kind(answer: BackupAnswer.self)
         /// `kiln after-outage`.
         public static let afterOutage = Kind(answer: AfterOutageAnswer.self)
         /// `kiln clients`.

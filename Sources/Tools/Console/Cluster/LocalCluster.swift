@@ -222,6 +222,18 @@ public final class LocalCluster {
         }
     }
 
+    /// Returns a key with the prefix that node `number` owns.
+    func key(beginning prefix: String, ownedBy number: Int) throws(ConsoleError) -> String {
+        let server = try ServerAddress(address(number))
+        var client = try MemcachedClient(to: server)
+        let reply = try client.locate((1...100).map { "\(prefix)\($0)" })
+        let keys = try LocationsAnswer(json: reply, from: server).keys
+        guard let found = keys.first(where: { $0.owner == "n\(number)" }) else {
+            throw .refused(server: server.description, reply: "the node owns no key")
+        }
+        return found.key
+    }
+
     /// Returns the key with the most requests; nil if there is none.
     func hottestKey(asking number: Int) throws(ConsoleError) -> HotKeyRow? {
         try ask(number, ["hotkeys", "n=1"], for: HotKeysAnswer.self).hotKeys.first

@@ -34,6 +34,8 @@ public struct RollingRestart: Report {
         func show(_ member: MembersAnswer.Member, _ outcome: String) throws(ConsoleError) {
             try progress(aligned([(printable(member.name), outcome)], to: width))
         }
+        // Each restart leaves backed-up keys unprotected until their items are copied again.
+        let isProtected = try BackupSession(at: server).isProtected()
         // New settings may change a node's address, or lock this command out of it.
         var relays = [server]
         for (number, member) in members.enumerated() {
@@ -60,6 +62,7 @@ public struct RollingRestart: Report {
             let witnesses = [address] + report.addresses(after: address) + remaining
             guard let witness = witnesses.first(where: Self.answers) else { continue }
             try Self.awaitReturn(of: member, at: witness)
+            if isProtected { try BackupSession(at: witness).awaitProtection() }
         }
     }
 

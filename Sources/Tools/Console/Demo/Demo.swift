@@ -79,8 +79,9 @@ public struct Demo {
     /// Kills and restarts the leader under load; returns the number of a node that was not killed.
     private func tellOfDeath() throws(ConsoleError) -> Int {
         let victim = try cluster.leader()
-        try say("Killing node \(victim), the leader, with kill -9 under the same load:")
         let other = victim == 1 ? 2 : 1
+        let (session, counter) = try backUpKeys(of: victim, asking: other)
+        try say("Killing node \(victim), the leader, with kill -9 under the same load:")
         let crowd = try cluster.begin(crowdWords(asking: [other], "--time", "\(seconds)"))
         let beginning = LocalCluster.now
         cluster.kill(victim)
@@ -90,6 +91,9 @@ public struct Demo {
                 + " nodes waited for the dead node's serve lease to expire, so that no client"
                 + " could read a stale value from it.")
         try cluster.show(["members"], asking: other)
+        try say("The session and the counter have survived their node:")
+        try cluster.show(["get", session], asking: other)
+        try cluster.show(["send", "incr \(counter) 1"], asking: other)
         cluster.finish(crowd)
 
         try say("The node restarts with an empty cache and takes back its share of the keys:")
@@ -98,6 +102,20 @@ public struct Demo {
         try say("All three nodes own keys again after \(milliseconds(back)).")
         cluster.finish(try cluster.begin(crowdWords("--time", "\(seconds)"), isShown: true))
         return other
+    }
+
+    /// Stores a backed-up session and counter on node `owner`, and returns their keys.
+    private func backUpKeys(
+        of owner: Int, asking number: Int
+    ) throws(ConsoleError) -> (session: String, counter: String) {
+        let session = try cluster.key(beginning: "session:", ownedBy: owner)
+        let counter = try cluster.key(beginning: "visits:", ownedBy: owner)
+        try say("Chosen keys can have a backup. Node \(owner) owns this session and this counter:")
+        try cluster.show(["backup", "session:*", "visits:*", "--wait"], asking: number)
+        try cluster.show(["set", session, "logged in"], asking: number)
+        try cluster.show(["set", counter, "40"], asking: number)
+        try cluster.show(["send", "incr \(counter) 1"], asking: number)
+        return (session, counter)
     }
 
     /// Returns the `kiln bench` arguments for a load that sends 60 % of its requests to one key.

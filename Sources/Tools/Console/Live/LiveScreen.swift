@@ -38,6 +38,9 @@ struct LiveScreen {
         if let snapshot = state.snapshot {
             text += "  \(timeOfDay(snapshot.timeUnixS))"
             text += "  window \(decimal(Double(snapshot.windowMs) / 1000, places: 1)) s"
+            if let share = snapshot.protectedShare {
+                text += "  backups \(BackupAnswer.percent(share))"
+            }
         }
         text += "  by \(state.order.rawValue)"
         if !state.filter.isEmpty { text += "  filter \(printable(state.filter))" }

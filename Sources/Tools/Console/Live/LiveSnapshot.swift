@@ -56,6 +56,8 @@ struct LiveSnapshot: Decodable, Equatable, Sendable {
     let events: [ClusterEvent]
     /// The members that are down; nil if the answering node runs an older release.
     var down: [DownMember]?
+    /// The share of the backed-up keys that is protected; nil if no key is backed up.
+    var protectedShare: Double?
     /// The warning of `kiln status` about hot keys, which the caller adds; nil if there is none.
     var hotKeyWarning: String?
 

@@ -3,6 +3,7 @@ import CacheNode
 import Console
 import NodeTransport
 import NodeViews
+import NodeControl
 
 /// A node's settings from three layers, in order of precedence: the command line, environment
 /// variables and the configuration file.
@@ -258,7 +259,7 @@ struct ServeSettings {
         "peer-listen": PeerListenAddress.self, "join": NodeAddressList.self,
         "known-as": KnownNames.self,
         "hot-keys-policy": HotKeyRule.self, "fill-wait": FillRule.self,
-        "usage-prefix": UsagePrefix.self,
+        "usage-prefix": UsagePrefix.self, "backup": BackupPattern.self,
     ]
 
     /// Returns a message that states the allowed range of a numeric option; nil for other options.

@@ -93,6 +93,8 @@ enum ClusterAction {
     case answer(ClusterAnswer)
     /// A control plane receives a hand-off progress report.
     case handOff(machine: Int, bootID: UInt64, HandOffReport)
+    /// A control plane receives a report on its node's backup.
+    case backup(LoopAddress, BackupReport)
     /// A control plane learns that its node has renewed its items for a crossing.
     case itemsRestamped(LoopAddress, epoch: UInt64)
     case link(LinkEvent)
@@ -139,6 +141,7 @@ extension ClusterAction {
         case .answer(let answer): 9 &<< 32 ^ answer.bytes.summary
         case .handOff(let machine, _, let report):
             24 &<< 32 ^ UInt64(machine) ^ report.id &<< 8
+        case .backup(let loop, let report): 71 &<< 32 ^ loop.summary ^ report.id &<< 40
         case .itemsRestamped(let loop, let epoch): 70 &<< 32 ^ loop.summary ^ epoch &<< 40
         case .link(let event): 10 &<< 32 ^ event.owner.summary ^ event.connection &<< 40
         case .replies(let replies):

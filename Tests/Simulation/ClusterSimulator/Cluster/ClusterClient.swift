@@ -118,7 +118,8 @@ extension ClusterClient {
             rest = rest[next...]
             guard hits.last?.starts(with: "VALUE ".utf8) == true else { break }
         }
-        if rest.starts(with: end) { rest = rest.dropFirst(end.count) }
+        // An error has no `END`, so one that follows belongs to the next command.
+        if hits.last?.starts(with: "VALUE ".utf8) != false { rest = rest.dropFirst(end.count) }
         var answers: [(ClusterOperation, [UInt8])] = []
         for (place, operation) in asked.enumerated() {
             let hit = hits.first ?? []

@@ -78,6 +78,18 @@ final class ClusterOperation {
     var mayReadRecalledCopy = false
     /// The bound of the address at which the command was read; 0 if it had none.
     var addressBound: UInt64 = 0
+    /// True if the key was chosen for backups when its node read the command.
+    var isChosen = false
+    /// True for one key of several, and true if a flush was in flight when the command was read.
+    var (isPart, isBehindFlush) = (false, false)
+    /// The backup that must confirm the write.
+    var backup: BackupOfWrite?
+    /// The values that earlier executions of a repeated read have found.
+    var earlierValues: [StoredValue] = []
+    /// True if the owner was lost with this write, and its backup node went on without it.
+    var isLost = false
+    /// True if the client was told that the write succeeded.
+    var isAcknowledged = false
 
     init(
         number: Int, client: Int = -1, kind: Kind, key: Int, isQuiet: Bool, keysBehind: Int = 0,

@@ -40,6 +40,9 @@ enum ClusterSimulation {
                 try cluster.judgeLocks()
                 try cluster.judgeDebts()
             }
+            try cluster.loseMachines()
+            // The other drills run without backups.
+            guard !options.hasBackups else { return report(on: &cluster, violation: nil) }
             try cluster.cutOff()
             try cluster.breakNetwork()
             try cluster.run(until: cluster.world.now + afterwards)
@@ -62,6 +65,13 @@ enum ClusterSimulation {
                 property: error.property, detail: error.detail, tick: cluster.world.tick,
                 milliseconds: cluster.world.now / 1_000_000)
         }
+        return report(on: &cluster, violation: violation)
+    }
+
+    private static func report(on cluster: inout WholeCluster, violation: Violation?)
+        -> SimulationReport
+    {
+        let options = cluster.options
         cluster.world.coverage.add(.hits, UInt64(cluster.ledger.hits))
         cluster.world.coverage.add(.misses, UInt64(cluster.ledger.misses))
         cluster.world.coverage.add(.writesAnswered, UInt64(cluster.ledger.changes))

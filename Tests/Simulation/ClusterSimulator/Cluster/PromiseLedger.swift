@@ -38,6 +38,8 @@ struct PromiseLedger {
     /// The value last stored under each key, on any node.
     private var stored: [StoredValue?]
 
+    /// True for the keys that have been chosen for backups, whose unconfirmed writes can be undone.
+    var wasChosen: [Bool]
     /// The numbers of hits, misses, changes, refusals and unknown outcomes.
     private(set) var hits = 0
     private(set) var misses = 0
@@ -48,6 +50,7 @@ struct PromiseLedger {
     init(keys: Int) {
         floors = Array(repeating: Floor(), count: keys)
         stored = Array(repeating: nil, count: keys)
+        wasChosen = Array(repeating: false, count: keys)
     }
 
     /// Returns a key's current lower bounds.
@@ -55,6 +58,11 @@ struct PromiseLedger {
 
     /// Returns the value left by a key's last change.
     func latest(_ key: Int) -> StoredValue? { stored[key] }
+
+    /// Returns true if an owner may have this value as a key's current one.
+    func isCurrent(_ key: Int, _ item: StoredValue) -> Bool {
+        stored[key] == item || wasChosen[key] && !isOutdated(key, item)
+    }
 
     /// Returns the time at which a value was stored.
     func timeOfWriting(_ item: StoredValue) -> Int64? { writers[item.value]?.executedAt }
@@ -66,6 +74,7 @@ struct PromiseLedger {
 
     /// Records that a returning node kept an item, which is valid again under a new version.
     mutating func kept(_ key: Int, _ item: StoredValue) throws(Finding) {
+        if wasChosen[key], !isOutdated(key, item) { stored[key] = item }
         guard stored[key]?.value == item.value else {
             throw Finding(
                 "what was changed meanwhile does not come back",
@@ -86,6 +95,9 @@ struct PromiseLedger {
     ) throws(Finding) {
         operation.executions += 1
         operation.executedAt = now
+        if operation.isPlainRead, let earlier = operation.before {
+            operation.earlierValues.append(earlier)
+        }
         operation.before = before
         operation.after = after
         // A waiting read runs repeatedly; its last result before any timeout counts.
@@ -112,6 +124,8 @@ struct PromiseLedger {
         }
         operation.hasWritten = true
         if let other = writers.updateValue(operation, forKey: after.value), other !== operation {
+            other.isLost = true
+            guard !wasChosen[operation.key] || other.isAcknowledged else { return }
             throw Finding(
                 "no change is lost before it is acknowledged",
                 "\(operation.brief) makes \(after.value), as did \(other.brief)")
@@ -129,7 +143,10 @@ struct PromiseLedger {
         case .miss, .tooLarge:
             if reply == .miss { misses += 1 }
             // After a delete reports "not found", no older value may be read either.
-            if operation.deletes, operation.executions > 0 {
+            // The error for an oversize value does not say whether a backup node confirmed that.
+            if operation.deletes, operation.executions > 0,
+                reply == .miss || !wasChosen[operation.key]
+            {
                 floors[operation.key].raise(began: operation.began, version: 0)
             }
         case .done: try done(operation)
@@ -139,7 +156,7 @@ struct PromiseLedger {
             try look(operation, before)
         case .refused:
             refusals += 1
-            guard operation.executions == 0 else {
+            guard operation.executions == 0 || operation.isChosen && operation.isPlainRead else {
                 throw Finding(
                     "what is refused is not executed", "\(operation.brief) was executed")
             }
@@ -153,7 +170,11 @@ struct PromiseLedger {
         _ operation: ClusterOperation, _ value: String, _ version: UInt64?
     ) throws(Finding) {
         hits += 1
-        let stored = operation.before
+        // A read that was repeated may be executed again after it was answered.
+        let stored =
+            ([operation.before].compactMap(\.self) + operation.earlierValues).first {
+                $0.value == value && version ?? $0.version == $0.version
+            } ?? operation.before
         guard let stored, stored.value == value, version ?? stored.version == stored.version else {
             throw Finding(
                 "replies tell what is stored",
@@ -171,6 +192,7 @@ struct PromiseLedger {
         _ reply: ClusterReply, covers: (Int) -> Bool
     ) {
         guard reply == .done || operation.deletes && reply != .unknown,
+            reply != .tooLarge || !operation.isChosen,
             let executedAt = operation.executedAt
         else { return }
         for next in later {
@@ -197,6 +219,10 @@ struct PromiseLedger {
         guard operation.executions > 0 else {
             throw Finding(
                 "what is acknowledged is executed", "\(operation.brief) never was")
+        }
+        operation.isAcknowledged = true
+        guard !operation.isLost else {
+            throw Finding("no change is lost before it is acknowledged", operation.brief)
         }
         // A flush is recorded when it completes, and a quiet command may have missed its condition.
         guard operation.kind != .flush, !operation.isQuiet || operation.isUnconditional else {

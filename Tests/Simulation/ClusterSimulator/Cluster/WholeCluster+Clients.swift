@@ -86,6 +86,8 @@ extension WholeCluster {
     private mutating func hangUp(_ number: Int) throws(Finding) {
         clients[number].connection?.isWanted = false
         clients[number].connection = nil
+        // A write of a chosen key whose slow reply has begun can report a failure only this way.
+        if clients[number].open.first?.isChosen == true { clients[number].lastReply = .unknown }
         for operation in clients[number].open { try ledger.answered(operation, .unknown) }
         clients[number].open.removeAll()
         clients[number].input = []
@@ -170,14 +172,18 @@ extension WholeCluster {
         let reply = ClusterReply(bytes, to: operation)
         world.note("client \(number) is told \(reply) to #\(operation.number)")
         guard let connection = clients[number].connection else { return }
-        try judgeReopened(operation, reply, over: connection)
-        try judgeHidden(operation, reply, over: connection)
+        // Chosen keys are never forgotten or hidden.
+        if !ledger.wasChosen[operation.key] {
+            try judgeReopened(operation, reply, over: connection)
+            try judgeHidden(operation, reply, over: connection)
+        }
         if try !judgeSoftAnswer(reply, to: operation, over: connection, before: later) {
             try ledger.answered(operation, reply)
             PromiseLedger.order(later, behind: operation, reply) {
                 keys[$0].starts(with: operation.prefix)
             }
         }
+        try judgeBackups(of: operation, reply)
         if operation.isBinary { world.coverage.add(.binaryResponses) }
         clients[number].lastReply = reply
         if let token = ClusterReply.fillToken(bytes) {

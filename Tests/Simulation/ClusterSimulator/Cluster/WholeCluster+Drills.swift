@@ -5,7 +5,7 @@ import Routing
 
 extension WholeCluster {
     /// The timeout for a command in a drill.
-    private static let drillPatience: Int64 = 1_000_000_000
+    static let drillPatience: Int64 = 1_000_000_000
     /// The 5 s for which a write may wait for its key's next owner, plus clock drift and delays.
     static let outagePatience: Int64 = 5_300_000_000
     /// The 3 s for which a command may wait for a returning member's arcs, plus clock drift.
@@ -67,18 +67,18 @@ extension WholeCluster {
     /// Runs one command through one node with the drill client and waits for the reply.
     mutating func carryOut(
         _ kind: ClusterOperation.Kind, _ key: Int, at index: Int, loop: Int? = nil,
-        fence: UInt64 = 0, seconds: Int? = nil
+        fence: UInt64 = 0, seconds: Int? = nil, patience: Int64 = drillPatience
     ) throws(Finding) -> (operation: ClusterOperation, reply: ClusterReply) {
         let driller = ClusterClient.driller
         let operation = make(kind, key, driller, fence: fence, seconds: seconds)
         sendAsDriller(operation, over: try connectDriller(to: index, loop: loop))
-        var end = world.now + Self.drillPatience
+        var end = world.now + patience
         while clients[driller].lastReply == nil, world.now < end {
             try run(until: world.now + 1_000_000)
             // A write whose owner was lost waits for the delete that its node then owes.
             let owed = nodes[index].process?.loops[0].host.memory.outages
             if !operation.isPlainRead, owed?.contains(hashes[key]) == true {
-                end = operation.began + Self.outagePatience
+                end = max(end, operation.began + Self.outagePatience)
             }
             let longest = operation.began + Self.returnPatience + Self.drillPatience
             end = max(end, min(returnAwaitedUntil + Self.drillPatience, longest))

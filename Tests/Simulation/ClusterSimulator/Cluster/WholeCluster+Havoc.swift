@@ -238,6 +238,7 @@ extension WholeCluster {
             return
         }
         try follow(at: index)
+        try changeBackups(at: index)
         switch choices.below(1_000) {
         case 0..<25:
             try flush(nil, at: index)
@@ -304,6 +305,7 @@ extension WholeCluster {
             let shard = process.shards[number % Self.shardsPerNode]
             guard shard.evict(key, at: clock(of: index)) else { continue }
             world.coverage.add(.evictions)
+            backups.evictedAt[number] = world.now
             process.arrival?.evicted.insert(number)
             process.arrival?.received[number] = nil
             world.note("\(nodes[index].name) has no room for key-\(number)")

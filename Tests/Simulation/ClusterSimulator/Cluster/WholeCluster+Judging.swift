@@ -112,7 +112,7 @@ extension WholeCluster {
     func judgeDeadline(_ frame: ClusterFrame, _ loop: ClusterLoop) throws(Finding) {
         let slack = 25_000_000
         // A loop may pause mid-turn, which is harmless for unordered reads.
-        let executedAt = frame.header.kind == .unorderedRead ? loop.turnBegan : world.now
+        let executedAt = frame.header.kind.isUnordered ? loop.turnBegan : world.now
         guard executedAt > frame.givenUpAt + Int64(slack), !frame.isMistimed else { return }
         throw Finding(
             "nothing is executed after its time",

@@ -22,7 +22,8 @@ extension WholeCluster {
             let owner = topology.members[Int(route.owner)]
             let loser = previous.members[Int(before.route(bytes.span.bytes, hashes[key]).owner)]
             guard owner.id != loser.id || owner.bootID != loser.bootID,
-                after.minVersion(route) < Version(epoch: topology.epoch, counter: 0)
+                case let lowest = after.minVersion(of: bytes.span.bytes, hashes[key]),
+                lowest < Version(epoch: topology.epoch, counter: 0)
             else { continue }
             let handOff = previous.handOffs.first {
                 ArcSet($0.arcs, on: previous.placement).contains(bytes.span.bytes, hashes[key])
@@ -34,11 +35,15 @@ extension WholeCluster {
             let isInherited =
                 owner.id == loser.id && owner.heirOf == loser.bootID
                 && handOff?.phase != .switched
-            guard !isHandedOver, !isInherited else { continue }
+            let backup = before.backup(of: bytes.span.bytes, hashes[key])
+            let isPromoted =
+                backup.map { previous.members[$0.node].isSame(as: owner) && lowest >= $0.bound }
+                ?? false
+            guard !isHandedOver, !isInherited, !isPromoted else { continue }
             throw Finding(
                 "a key that moves without its item starts empty",
                 "table \(topology.epoch) moves key-\(key) from \(loser.name) to \(owner.name),"
-                    + " and version \(after.minVersion(route).value) stays valid")
+                    + " and version \(lowest.value) stays valid")
         }
     }
 }

@@ -43,7 +43,7 @@ extension WholeCluster {
         for key in keys.indices where servableCopy(of: key, on: holder) != nil {
             let shard = holder.process?.shards[key % Self.shardsPerNode]
             guard let copy = shard?.peek(keys[key], notBefore: .lowest, at: now),
-                ledger.latest(key) != copy
+                !ledger.isCurrent(key, copy)
             else { continue }
             throw Finding(
                 "what a lease covers is the last that was stored",

@@ -93,7 +93,7 @@ extension WholeCluster {
                 let item = stored(key, in: process, at: loop.clock)
             else { continue }
             world.coverage.add(.itemsAbandoned)
-            let bound = table.minVersion(table.route(word.span.bytes, hashes[key]))
+            let bound = table.minVersion(of: word.span.bytes, hashes[key])
             guard item.version >= bound.value else { continue }
             throw Finding(
                 "an abandoned hand-off leaves nothing that counts",
@@ -185,8 +185,7 @@ extension WholeCluster {
         let word = keys[key]
         return process.loops.allSatisfy { loop in
             guard let table = loop.gate?.table else { return false }
-            let route = table.route(word.span.bytes, KeyHash(of: word.span.bytes))
-            let bound = table.minVersion(route)
+            let bound = table.minVersion(of: word.span.bytes, hashes[key])
             return bound.value <= item.version && !arrival.mayHaveComeBefore(bound)
         }
     }

@@ -185,8 +185,9 @@ extension WholeCluster {
         let (address, node) = (loop.address, nodes[loop.address.machine])
         var givenUpAt = world.now
         var operations: [ClusterOperation] = []
-        // Hand-off frames use their own identifiers.
-        if header.kind != .handOff,
+        // Hand-off and backup frames use their own identifiers.
+        let isStream = header.kind == .handOff || header.kind == .backup
+        if !isStream,
             let request = loop.router.request(header.identifier, over: link.number)
         {
             let left = request.deadline.nanoseconds - clock(of: address.machine).nanoseconds
@@ -201,7 +202,7 @@ extension WholeCluster {
         }
         guard let delay = passage(from: address.machine, to: link.receiver) else {
             if operations.contains(where: { !$0.isPlainRead }) { link.lostWriteEnds = givenUpAt }
-            guard header.kind == .handOff else { return }
+            guard isStream else { return }
             // On a stream, everything after a lost message is lost too, so drop the link.
             world.coverage.add(.handOffsBegunAgain)
             return try drop(link, loop)
@@ -212,6 +213,7 @@ extension WholeCluster {
             header, payload, operations, link, from: address, node.id, givenUpAt: givenUpAt,
             isMistimed: link.leaps != node.leaps)
         if header.kind == .handOff, holdsBack(frame) { return }
+        if header.kind == .backup, try postpones(backup: frame, loop) { return }
         link.lastArrival = max(world.now + delay, link.lastArrival)
         if header.kind == .handOff { releaseStragglers(before: frame) }
         world.coverage.add(.forwards)

@@ -136,6 +136,7 @@ extension WholeCluster {
         if loop.clock >= loop.nextTick {
             loop.nextTick = loop.clock.advanced(by: .milliseconds(Self.tickMilliseconds))
             loop.router.sweepCopies()
+            loop.router.tendBackups()
             evictNearCopy(loop)
             countEvents(in: process.shards[loop.number])
         }

@@ -108,7 +108,7 @@ extension WholeCluster {
     func judgeNearCopies(on holder: ClusterNode) throws(Finding) {
         for key in keys.indices {
             for case let item? in nearCopies(of: key, on: holder).map(\.item) {
-                guard item == ledger.latest(key), !ledger.isOutdated(key, item) else {
+                guard ledger.isCurrent(key, item), !ledger.isOutdated(key, item) else {
                     throw Finding(
                         "shared memory holds no old value",
                         "programs on \(holder.name) read \(item) as key-\(key), stored was "

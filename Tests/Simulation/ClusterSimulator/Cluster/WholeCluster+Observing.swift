@@ -110,6 +110,7 @@ extension WholeCluster {
         countKept(operation.key, before, after, process)
         try judgeFence(operation, before, after, execution.reply, on: node, process)
         try ledger.executed(operation, before, after, at: world.now)
+        noteBackup(of: operation, loop)
         // Changes made by a turn that paused past its lease are neither acknowledged nor served.
         if after != before || execution.isShortened, process.lease.end > clock(of: node.index) {
             try judgeChange(of: operation.key, on: node.index)
@@ -133,10 +134,15 @@ extension WholeCluster {
     }
 
     /// Records a command if it was deferred for invalidation.
-    func note(
+    mutating func note(
         _ deferral: Execution, of operation: ClusterOperation, _ end: ClusterEnd,
         _ frame: ClusterFrame?, _ loop: ClusterLoop
     ) {
+        if case .held = deferral, case .client(let connection) = end {
+            world.coverage.add(.repliesHeld)
+            connection.noteGathered(loop, before: 1)
+            connection.note([operation], loop)
+        }
         guard case .deferred(let ticket) = deferral else { return }
         if case .client(let connection) = end {
             // The router has already forwarded the earlier keys of this line.
@@ -197,7 +203,7 @@ extension WholeCluster {
         case .mail(let mail, let other):
             if case .results(let results) = mail {
                 for result in results { process.deferred[result.ticket]?.isOver = true }
-            } else {
+            } else if case .fillOver = mail {
                 world.coverage.add(.fillsEnded)
             }
             put(.mail(mail), process.loops[other].address)
@@ -215,6 +221,9 @@ extension WholeCluster {
             world.schedule(
                 .handOff(machine: loop.address.machine, bootID: process.bootID, report),
                 after: delays.within(5_000...500_000))
+        case .backup(let report):
+            if report.status == .stuck { world.coverage.add(.backupsStuck) }
+            world.schedule(.backup(loop.address, report), after: delays.within(5_000...500_000))
         case .itemsRestamped(let epoch):
             world.schedule(
                 .itemsRestamped(loop.address, epoch: epoch), after: delays.within(5_000...500_000))
@@ -250,6 +259,7 @@ extension WholeCluster {
     mutating func judge(_ frame: ClusterFrame, answer: [UInt8], _ loop: ClusterLoop) throws(Finding)
     {
         let answer = Array(answer.dropFirst(PeerFrame.headerBytes))
+        guard frame.header.kind != .backup else { return }
         guard frame.header.kind == .handOff else { return count(frame, answer: answer, loop) }
         world.coverage.add(.handOffMessages)
         let verdict = HandOffHeader(answer.span.bytes)

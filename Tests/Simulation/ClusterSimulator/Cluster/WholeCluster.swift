@@ -76,6 +76,7 @@ struct WholeCluster {
     var plan: FaultPlan
     var founding: FoundingPlan
     var following: FollowPlan
+    var backups: BackupPlanning
     /// True once nodes that stop are not started again.
     var isShuttingDown = false
     var troubles: [Trouble?] = []
@@ -112,6 +113,10 @@ struct WholeCluster {
         following.prepare(&ring, movesItems: settings.movesItems)
         pool = PoolLedger(options, keys: count)
         ring.afterOutage = pool.drawSetting()
+        backups = BackupPlanning(options)
+        if backups.isUsed, backups.random.chance(permille: 500) {
+            ring.backups = BackupList([backups.drawPrefix()])
+        }
         self.ring = ring
         keepsOrder = draw.chance(permille: 500)
         passesWire = draw.chance(permille: 250)
@@ -228,6 +233,9 @@ struct WholeCluster {
                 return
             }
             try step(.handOff(report), on: index)
+        case .backup(let loop, let report):
+            guard process(loop) != nil, !postponeControl(action, for: loop.machine) else { return }
+            try step(.backup(report), on: loop.machine)
         case .itemsRestamped(let loop, let epoch):
             guard process(loop) != nil, !postponeControl(action, for: loop.machine) else { return }
             try step(.itemsRestamped(epoch: epoch), on: loop.machine)

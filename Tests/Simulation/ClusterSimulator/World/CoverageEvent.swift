@@ -73,6 +73,9 @@ public enum CoverageEvent: Int, CaseIterable, Sendable {
     case fencedWrites, lateWritesRefused, tokensLostWithOwners, locksRenewedLate
     // Whole nodes: a leader that applies entries after its followers.
     case readsAtLaggingLeaders
+    // Backups
+    case repliesHeld, writesBackedUp, backupReads, backupsStuck, backupMessagesDelayed
+    case machinesLostWithBackups
 }
 
 extension CoverageEvent {
@@ -107,6 +110,12 @@ extension CoverageEvent {
     public static let following: [CoverageEvent] = [
         .homesChanged, .crossingsBegun, .crossingsEnded, .crossingsBack, .membersLostInCrossings,
         .itemsRestamped, .renewedKeepingCAS, .itemsCrossed,
+    ]
+
+    /// Events of a cluster with backups.
+    public static let backups: [CoverageEvent] = [
+        .repliesHeld, .writesBackedUp, .backupReads, .backupsStuck, .backupMessagesDelayed,
+        .machinesLostWithBackups,
     ]
 
     /// Events of a near node and its programs.
@@ -160,5 +169,6 @@ extension CoverageEvent {
         .lockGrants, .lockWaits, .lockRenewals, .locksForsaken, .lockRetries, .locksRefused,
         .fencedWrites, .lateWritesRefused, .tokensLostWithOwners, .leasesOutlived,
         .locksRenewedLate, .readsAtLaggingLeaders, .evictedItemsDeleted, .handOffsStalled,
+
     ]
 }

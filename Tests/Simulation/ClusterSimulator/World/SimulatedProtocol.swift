@@ -47,7 +47,9 @@ public enum SimulatedProtocol: String, CaseIterable, Sendable {
         switch self {
         case .raft: CoverageEvent.world + CoverageEvent.raft
         case .swim: CoverageEvent.world + CoverageEvent.swim
-        case .cluster: CoverageEvent.world + CoverageEvent.cluster + CoverageEvent.following
+        case .cluster:
+            CoverageEvent.world + CoverageEvent.cluster + CoverageEvent.following
+                + CoverageEvent.backups
         case .near: CoverageEvent.near
         case .clients, .handover: []
         }

@@ -14,6 +14,8 @@ public struct SimulationOptions: Sendable {
     public var isTraced: Bool
     /// The kind of function that every simulated cluster follows; nil to let the seed decide.
     public var followedKind: FollowedKind?
+    /// True if every simulated cluster has backups; otherwise the seed decides.
+    public var hasBackups = false
 
     /// Creates the options for one run.
     public init(

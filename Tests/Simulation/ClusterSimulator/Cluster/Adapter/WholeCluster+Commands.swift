@@ -16,7 +16,8 @@ extension WholeCluster {
         try closeCutConnections(loop)
         guard connection.isOpen, isRead(operation, of: connection, loop) else { return }
         compose(for: connection.number, loop)
-        operation.addressBound = loop.gate?.table.addressBound ?? 0
+        operation.isChosen = keys[operation.key].withUnsafeBytes { loop.router.isChosen($0) }
+        operation.addressBound = operation.isChosen ? 0 : loop.gate?.table.addressBound ?? 0
         if connection.hasGivenUp, operation.sent.command.verb.hasDataBlock {
             return try refuseAbandoned(operation, connection, loop)
         }
@@ -30,6 +31,7 @@ extension WholeCluster {
         if !connection.isInLine || operation.isPlainRead { noteEarlierFlushes(of: operation, loop) }
         if connection.isUploading { return try finishUpload(operation, connection, loop) }
         let isPart = connection.isInLine || operation.keysBehind > 0
+        (operation.isPart, operation.isBehindFlush) = (isPart, !loop.knownFlushes.isEmpty)
         let end = ClusterEnd.client(connection)
         let place = place(operation.sent, operation, isFirst: !connection.isInLine, end, loop)
         if place == .paused { return waitForFlush(operation, connection, loop) }
@@ -76,7 +78,7 @@ extension WholeCluster {
         guard !peer.isPaused else { return peer.waiting.append(frame) }
         compose(for: peer.number, loop)
         var header = frame.header
-        guard header.kind == .request || header.kind == .unorderedRead else {
+        guard header.kind.isRequest else {
             return try take(frame, from: peer, loop)
         }
         if has(.epochIgnored) { header.epoch = 0 }
@@ -86,12 +88,15 @@ extension WholeCluster {
         }
         if let refusal = loop.router.refusal(of: header) {
             world.coverage.add(refusal == .behind ? .refusedBehind : .refusedExpired)
-            return loop.router.refuse(header.identifier, refusal, into: &loop.reply.bytes)
+            return frame.payload.withUnsafeBytes {
+                loop.router.refuse(header.identifier, refusal, text: $0, into: &loop.reply.bytes)
+            }
         }
+        if header.kind == .backupRead { world.coverage.add(.backupReads) }
         try takeNote(of: frame, header, loop)
         loop.router.beginRequest(
             header.identifier, of: frame.node, deadline: header.deadline,
-            isUnordered: header.kind == .unorderedRead,
+            isUnordered: header.kind.isUnordered,
             into: &loop.reply)
         for line in loop.router.served?.isOverdue == true ? [] : frame.lines {
             for operation in line {
@@ -204,7 +209,7 @@ extension WholeCluster {
                 loop.router.readHot($0, notBefore: notBefore, of: end.routing, reply: &loop.reply)
             }
         }
-        let bound = loop.router.addressBound(of: end.routing)
+        let bound = key.withUnsafeBytes { loop.router.addressBound(of: end.routing, $0) }
         let snapshot = ClusterExecution.Snapshot(
             key, in: &shard.shard,
             at: Moment(loop.clocks, notBefore: notBefore, writtenSince: bound))
@@ -231,7 +236,7 @@ extension WholeCluster {
         }
         note(execution, of: operation, end, frame, loop)
         if case .client(let connection) = end {
-            if execution.hasRun {
+            if case .awaitsFill = execution {
                 world.coverage.add(.fillsAwaited)
                 connection.note([operation], loop)
             }

@@ -86,7 +86,8 @@ extension WholeCluster {
         guard case .serve(let notBefore)? = verdict(loop, key) else { return nil }
         let moment = Moment(
             loop.clocks, notBefore: loop.host.memory.bound(notBefore),
-            writtenSince: loop.gate?.table.addressBound ?? 0)
+            writtenSince: keys[key].withUnsafeBytes { loop.router.isChosen($0) }
+                ? 0 : loop.gate?.table.addressBound ?? 0)
         return ClusterExecution.Snapshot(
             keys[key], in: &loop.shard(of: hashes[key]).shard, at: moment)
     }
@@ -103,7 +104,7 @@ extension WholeCluster {
         }
         let execution = ClusterExecution(
             since: snapshot, in: &loop.shard(of: hashes[operation.key]).shard,
-            reply: Array(loop.reply.bytes.unsafeBytes[start...]))
+            reply: Array(loop.reply.bytes.unsafeBytes.dropFirst(start)))
         try judge(execution, of: operation, from: .client(connection), nil, loop)
     }
 }

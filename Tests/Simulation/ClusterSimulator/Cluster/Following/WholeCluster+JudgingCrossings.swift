@@ -85,7 +85,11 @@ extension WholeCluster {
         guard old.owner == new.owner else {
             throw Finding("new positions change no owner", "\(name): \(old) becomes \(new)")
         }
-        guard after.minVersion(new) >= before.minVersion(old),
+        let (oldBound, newBound) = (
+            before.minVersion(of: word.span.bytes, hashes[key]),
+            after.minVersion(of: word.span.bytes, hashes[key])
+        )
+        guard newBound >= oldBound,
             after.arcEpoch(new) >= before.arcEpoch(old)
         else { throw Finding("merged records allow nothing new", name) }
         let owner = after.topology.members[Int(new.owner)]
@@ -93,9 +97,9 @@ extension WholeCluster {
             process.bootID == owner.bootID,
             let item = process.shards[key % Self.shardsPerNode].item(
                 word, hashes[key], at: clock(of: node.index)),
-            item.version >= before.minVersion(old)
+            item.version >= oldBound
         else { return }
-        guard item.version >= after.minVersion(new) else {
+        guard item.version >= newBound else {
             throw Finding("new positions lose no item", "\(name): \(node.name) had \(item)")
         }
         world.coverage.add(.itemsCrossed)

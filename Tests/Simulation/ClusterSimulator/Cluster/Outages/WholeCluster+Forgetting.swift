@@ -241,7 +241,7 @@ extension WholeCluster {
     func judgeCopies(ofForgottenKeysOf index: Int, _ process: ClusterProcess) throws(Finding) {
         guard pool.forgettingEpoch > 0, let table = process.table else { return }
         for (key, bytes) in keys.enumerated() {
-            let bound = table.minVersion(table.route(bytes.span.bytes, hashes[key]))
+            let bound = table.minVersion(of: bytes.span.bytes, hashes[key])
             for holder in nodes where holder.index != index {
                 guard let other = holder.process,
                     case let shard = other.shards[key % Self.shardsPerNode],

@@ -92,6 +92,9 @@ extension WholeCluster {
             try requireDelete(after: operation)
             return false
         }
+        guard !operation.isChosen || operation.deletes else {
+            throw Finding("a chosen key gets no invented answer", operation.brief)
+        }
         try count(operation, connection)
         (operation.isAnswered, operation.isAnsweredSoftly) = (true, true)
         // A `noreply` write is told nothing either way, whereas a quiet one is told if it fails.

@@ -122,12 +122,13 @@ extension WholeCluster {
             node.keeper.loadsSlowly ? Self.slowestLoading : usual, clock(of: node.index)
         )
         node.keeper.loadsSlowly = false
+        let divisor: Int64 = backups.isDrilling ? 2 : 1
         return (0..<Self.shardsPerNode).map { index in
             let shard = ClusterShard(
                 index: index, in: items.pool,
                 remains: items.source == nil ? nil : items.remains[index],
                 checksFences: !has(.fencesIgnored))
-            if shard.isLoading { shard.loadSlowly(time, from: now) }
+            if shard.isLoading { shard.loadSlowly(time / divisor, from: now) }
             return shard
         }
     }

@@ -10,7 +10,7 @@ import Routing
 extension WholeCluster {
     /// Gives about half of the nodes the previous release, in some seeds.
     mutating func assignReleases() {
-        guard keeping.chance(permille: 300) else { return }
+        guard keeping.chance(permille: 300), !backups.isUsed else { return }
         for node in nodes where keeping.chance(permille: 500) {
             node.protocolVersion = PeerVersions.oldest
         }
@@ -30,6 +30,7 @@ extension WholeCluster {
         var settings = settings
         settings.protocolVersion = node.protocolVersion
         settings.release.oldestVersion = PeerVersions.oldest
+        settings.release.backupsVersion = PeerVersions.backups
         return settings
     }
 

@@ -1,0 +1,26 @@
+// Passes an owner's reports on its backup to the log.
+import Placement
+import Primitives
+import SWIM
+
+extension ControlPlaneInstance {
+    /// The protection of the chosen keys, as far as this node knows; nil without a cluster.
+    public var protection: Protection? {
+        state.topology.map {
+            Protection($0, state.backups) { $0 == id || swim.member($0)?.status == .alive }
+        }
+    }
+
+    /// Proposes a report unless it is known; the data plane repeats it if the proposal is lost.
+    mutating func report(_ report: BackupReport, at now: Instant, _ effects: inout [Effect]) {
+        guard let topology = state.topology, topology.backup(of: id)?.id == report.id,
+            tickets.count + pending.count < settings.requestLimit
+        else { return }
+        let isNews =
+            switch report.status {
+            case .complete: state.backups.completed(by: id) != report.id
+            case .stuck: topology.members.count { $0.weight > 0 && !$0.isNear } > 2
+            }
+        if isNews { propose(.backup(report, of: id), for: .backup, at: now, &effects) }
+    }
+}

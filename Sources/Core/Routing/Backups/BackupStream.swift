@@ -1,0 +1,123 @@
+// Sends the backup messages of one event loop's shards over its link to the backup node.
+//
+// A frame of kind `backup` has a hand-off's header and elements as its payload. Its identifier is
+// the prefix flush that the backup node must know. The answer is a header alone.
+import DataPlane
+import Placement
+import Primitives
+import Storage
+
+/// One event loop's part in sending its node's backup.
+struct BackupStream {
+    /// The time without a confirmation after which the owner asks for another backup node.
+    private static let patienceNanoseconds: Int64 = 2_000_000_000
+    /// The most that one iteration adds to that time, so that a stall of this node does not count.
+    private static let stepNanoseconds: Int64 = 50_000_000
+    /// The unsent bytes on the link at which the scan waits, and at which changes wait too.
+    private static let (scanBacklogBytes, backlogBytes) = (128 << 10, 8 << 20)
+
+    /// True if the shards may have something to send or to free.
+    var isDue = false
+    /// The longest time until ``send(_:_:_:)`` must be called; nil if only an event can cause work.
+    private(set) var waitMilliseconds: Int64?
+    /// The link's peer and open count when messages were last sent.
+    private var opening: (node: NodeID, count: Int)?
+    private var budget = HandOffBudget()
+    private var silence: (nanoseconds: Int64, checkedAt: Instant)?
+
+    /// Records that the backup node has confirmed a message.
+    mutating func hear() { (silence, isDue) = (nil, true) }
+
+    /// Sends all changes and a slice of the scan, and returns the loops whose replies may be due.
+    mutating func send(_ plan: BackupPlan, _ host: any RouterHost, _ forwarder: inout Forwarder)
+        -> UInt64
+    {
+        let (now, lease) = (forwarder.now, host.lease)
+        let link = plan.outgoing.flatMap { forwarder.openLink(to: $0.node) }
+        let current = link.map { (node: $0.pointee.member.id, count: $0.pointee.openings) }
+        let isReopened = current.map { now in opening.map { $0 != now } ?? true } ?? false
+        opening = current
+        var (loops, isAwaiting, isChanging, isScanning) = (UInt64(0), false, false, false)
+        var slice = budget.isDue(at: now) ? Optional(false) : nil
+        for number in stride(from: host.loop, to: host.count, by: host.loops) {
+            host.use(number) { shard in
+                if shard.backups.source.activate(settled: lease.settled) {
+                    loops |= shard.backups.source.waitingLoops
+                    silence = nil
+                }
+                if isReopened { shard.backups.source.restart() }
+                // Another loop may have given the shard a plan for a node that this link misses.
+                let isCurrent = shard.backups.source.id == plan.outgoing?.id
+                if let link, isCurrent { write(from: &shard, to: link, &slice, host, &forwarder) }
+                if shard.backups.isSweeping, hasTime(&slice, host) {
+                    shard.stepBackupSweep(at: now)
+                }
+                isAwaiting = isAwaiting || shard.backups.source.awaitsConfirmation
+                isChanging = isChanging || shard.backups.source.isChanging
+                isScanning =
+                    isScanning || shard.backups.isSweeping
+                    || link != nil && shard.backups.source.canScan
+            }
+        }
+        if slice == true { budget.end(at: host.now) }
+        (isDue, waitMilliseconds) = (false, isScanning ? 1 : isAwaiting || isChanging ? 3 : nil)
+        if isOverdue(isAwaiting: isAwaiting && !isChanging && now < lease.end, at: now),
+            let id = plan.outgoing?.id
+        {
+            host.notify(.backup(BackupReport(id: id, .stuck)))
+            if let link { forwarder.effects.append(.hangUp(link: link.pointee.number)) }
+        }
+        return loops
+    }
+
+    /// Returns true while the scan's time slice lasts; `slice` is nil if none is due, and true once
+    /// it has begun.
+    private mutating func hasTime(_ slice: inout Bool?, _ host: any RouterHost) -> Bool {
+        guard slice == false else { return slice != nil && budget.hasTime(at: host.now) }
+        budget.begin(at: host.now)
+        slice = true
+        return true
+    }
+
+    private mutating func write(
+        from shard: inout ShardInstance, to link: UnsafeMutablePointer<Link>, _ slice: inout Bool?,
+        _ host: any RouterHost, _ forwarder: inout Forwarder
+    ) {
+        guard shard.backups.source.maySend(at: forwarder.now), let open = link.pointee.state.open
+        else { return }
+        let output = link.pointee.output
+        let frame = PeerFrame(
+            .backup, identifier: shard.requiredFlush, epoch: forwarder.epoch,
+            deadline: open.pointee.clockDistance.reading(at: forwarder.now))
+        while output.unsent < Self.backlogBytes {
+            let mayScan =
+                shard.backups.source.canScan && !shard.store.isReopening
+                && output.unsent < Self.scanBacklogBytes && hasTime(&slice, host)
+            guard mayScan || shard.backups.source.hasUnsentChanges else { return }
+            let start = output.bytes.count
+            frame.encode(into: &output.bytes)
+            guard
+                shard.composeBackup(
+                    of: host.count, mayScan: mayScan, at: forwarder.now, into: &output.bytes)
+            else {
+                output.bytes.truncate(to: start)
+                guard mayScan else { return }
+                continue
+            }
+            let count = output.bytes.count - start - PeerFrame.headerBytes
+            output.bytes.overwrite(UInt32(truncatingIfNeeded: count), at: start)
+            if mayScan { budget.charge(messageBytes: count) }
+            forwarder.links.activate(link)
+        }
+    }
+
+    /// Returns true, once, when the backup node has confirmed nothing for too long.
+    private mutating func isOverdue(isAwaiting: Bool, at now: Instant) -> Bool {
+        let waited = silence.map {
+            $0.nanoseconds + min(now.nanoseconds - $0.checkedAt.nanoseconds, Self.stepNanoseconds)
+        }
+        let isOverdue = isAwaiting && waited ?? 0 >= Self.patienceNanoseconds
+        silence = isAwaiting && !isOverdue ? (waited ?? 0, now) : nil
+        return isOverdue
+    }
+}

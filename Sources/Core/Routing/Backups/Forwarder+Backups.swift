@@ -1,0 +1,70 @@
+// Forwards commands on chosen keys, which get no invented answers:
+//
+// 1. A command that no node has executed waits for an owner for up to 5 s, and then gets an error.
+// 2. A read goes to the backup node while the owner is lost, silent or without a lease.
+// 3. A read that got no reply is repeated. A write is not, and its outcome stays unknown.
+// 4. A deletion has no early answer anyway, so it keeps its owed delete (`LoopOutages`).
+import MemcacheProtocol
+import Placement
+import Primitives
+
+extension PendingRequest {
+    /// True if the request waits for an owner, and gets neither a soft answer nor an owed delete.
+    func waitsForOwner(_ outages: borrowing OutageState) -> Bool {
+        isChosen && !(outages.isEnabled && (verb == .delete || verb == .metaDelete))
+    }
+}
+
+extension Forwarder {
+    /// Decides when and where a request on a chosen key is sent again; false if it must fail.
+    ///
+    /// `failed` is the link over which the request was not executed, if it came as far as that.
+    mutating func prepareWait(
+        _ retry: inout ParkedCommand, failedOn failed: UnsafeMutablePointer<Link>?
+    )
+        -> Bool
+    {
+        let (wasToBackup, isNew) = (retry.request.isToBackup, retry.request.attempts <= 2)
+        retry.request.isToBackup = false
+        guard outages.admitsWaiting(isNew: isNew, at: now) else { return false }
+        guard !retry.request.failure.isOfChange else {
+            outages.hasSlowReplies = true
+            return failed?.pointee.outage.admitsWrite(isNew: isNew, at: now) != false
+        }
+        if let failed, !wasToBackup, let place = backup(ofKeyIn: retry.text),
+            table?.topology.members[place.owner].id == failed.pointee.member.id
+        {
+            (retry.request.isToBackup, retry.due) = (true, now)
+        }
+        return true
+    }
+
+    /// Returns the place where the key of a single-key request is backed up.
+    func backup(ofKeyIn text: [UInt8]) -> BackupPlace? {
+        parser.key(of: text).flatMap {
+            table?.backup(of: $0.span.bytes, KeyHash(of: $0.span.bytes))
+        }
+    }
+
+    /// Parks a read that was refused or not answered, or returns false if it must fail.
+    ///
+    /// It must fail if its client has written the key since, because it could see that write.
+    mutating func repeatRead(
+        _ read: PendingRequest, _ text: [UInt8], epoch: UInt64 = 0, failedOn link: Int?
+    ) -> Bool {
+        replies.connections.find(read.connection)?.pointee.keys.isWritten(
+            read.hash, after: read.slot) == false
+            && keepForRetry(read, text, epoch: epoch, failedOn: link)
+    }
+
+    /// Handles a request on a chosen key that was sent and will get no reply.
+    mutating func lose(chosen request: PendingRequest, on link: UnsafeMutablePointer<Link>) {
+        let line = request.line >= 0 ? link.pointee.lines.take(request.line).line : nil
+        if let line, !request.failure.isOfChange,
+            repeatRead(request, line, failedOn: link.pointee.number)
+        {
+            return
+        }
+        fail(request, isKnown: false)
+    }
+}

@@ -1,0 +1,172 @@
+// Backups keep chosen keys through the loss of their owner.
+//
+//     owner        execute ─▶ hold the reply ─▶ the shard's loop sends the key's state
+//     backup node  stores it ─▶ confirms
+//     owner        the shard's loop hears that ─▶ the connection's loop releases the reply
+//
+// `BackupSource` has the rules of the stream, `Topology+Backups` those of the table, and
+// `Forwarder+Backups` those of the nodes that forward commands.
+import DataPlane
+import Placement
+import Primitives
+import Storage
+
+/// One event loop's part in sending and keeping backups.
+struct LoopBackups {
+    /// The share of a backup node's memory that it evicts before it asks for read items again.
+    private static let refreshTurnover = 1.0 / 16
+    private static let reportInterval = Duration.seconds(1)
+    /// The longest time after its first table for which a process withholds keys that it may load.
+    private static let loadingTime = Duration.seconds(5)
+
+    /// The plan of the loop's table; nil unless the node has backups or is giving them up.
+    private(set) var plan: BackupPlan?
+    var stream = BackupStream()
+    var held = HeldReplies()
+    /// True if the request being parsed asks this node as the backup node of its key.
+    var isAskedAsBackup = false
+    /// One bit for each event loop that has changes to send or replies to release.
+    var loopsToWake: UInt64 = 0
+    /// The first shard's turnover when the owners were last asked for their read items.
+    private var turnover = 0.0
+    /// The backup that was last reported as complete, and the time at which that is repeated.
+    private var reported: (id: UInt64, until: Instant)?
+    /// The number of reads that this loop has taken as a backup node.
+    var readCount: UInt64 = 0
+    /// The time until which chosen keys wait, because the previous process's items are loading.
+    private(set) var loadingUntil: Instant?
+
+    /// The longest time that the event loop may block.
+    var waitMilliseconds: Int64? {
+        stream.isDue || held.isDue ? 0 : stream.waitMilliseconds ?? (held.isEmpty ? nil : 20)
+    }
+
+    /// Gives all shards a new table's plan, because this loop can write to any of them.
+    mutating func install(_ table: RoutingTable, bootID: UInt64, _ host: any RouterHost) {
+        guard plan != nil || !table.topology.ring.backups.isEmpty else { return }
+        let next = BackupPlan(table, bootID: bootID)
+        host.forEach { $0.install(next) }
+        if plan == nil, Self.isLoading(host) {
+            loadingUntil = host.now.advanced(by: Self.loadingTime)
+        }
+        (plan, stream.isDue) = (next, true)
+    }
+
+    private static func isLoading(_ host: any RouterHost) -> Bool {
+        !host.allSatisfy { !$0.store.isReopening }
+    }
+
+    /// Makes this loop send and release whatever is due.
+    mutating func wake() { (stream.isDue, held.isDue) = (true, true) }
+
+    /// Sends this loop's changes, and wakes the other loops that have work.
+    mutating func send(_ host: any RouterHost, _ forwarder: inout Forwarder) {
+        guard let plan else { return }
+        let own = UInt64(1) << UInt64(host.loop)
+        if stream.isDue || stream.waitMilliseconds != nil || loopsToWake & own != 0 {
+            loopsToWake |= stream.send(plan, host, &forwarder)
+            if loopsToWake & own != 0 { held.isDue = true }
+        }
+        var others = loopsToWake & ~own
+        loopsToWake = 0
+        while others != 0 {
+            host.notify(.mail(.backups, loop: others.trailingZeroBitCount))
+            others &= others - 1
+        }
+    }
+
+    // MARK: Messages
+
+    /// Handles the backup node's answer, and returns false if it is malformed.
+    mutating func takeAnswer(_ payload: RawSpan, _ host: any RouterHost, at now: Instant) -> Bool {
+        guard let answer = HandOffHeader(payload), answer.stream < host.count else { return false }
+        let waiting: UInt64? = host.use(answer.stream) { shard in
+            guard shard.backups.source.handleReply(answer, at: now) else { return nil }
+            defer { shard.backups.source.waitingLoops = 0 }
+            return shard.backups.source.waitingLoops
+        }
+        if let waiting {
+            loopsToWake |= waiting
+            stream.hear()
+        }
+        return true
+    }
+
+    /// Handles a message from another node, and appends the answer.
+    mutating func receive(
+        _ frame: PeerFrame, _ payload: RawSpan, from node: NodeID, _ host: any RouterHost,
+        at now: Instant, answer output: inout ByteWriter
+    ) throws(PeerFrameError) {
+        guard payload.byteCount > 0 else {
+            guard plan?.outgoing?.node == node else { return }
+            host.forEach { $0.backups.source.refresh() }
+            loopsToWake = .max >> UInt64(64 - host.loops)
+            return
+        }
+        guard let header = HandOffHeader(payload), header.kind == .elements else {
+            throw .unreadable
+        }
+        var reader = HandOffReader(header, written: frame.deadline)
+        var isStored =
+            payload.byteCount > header.count || host.use(0) { $0.acceptsBackup(header, from: node) }
+        while isStored, case let place = reader.next(in: payload), place != .end {
+            guard case .key(let hash) = place else { throw .unreadable }
+            let element = reader
+            isStored = host.use(hash) {
+                $0.applyBackup(
+                    element, in: payload, from: node, requiredFlush: frame.identifier, at: now)
+            }
+        }
+        var answer = header.answer(isStored ? .applied : .notReady)
+        answer.knownFlush = nil
+        PeerFrame(.backup, payloadCount: answer.count, epoch: frame.epoch).encode(into: &output)
+        answer.encode(into: &output)
+    }
+
+    // MARK: Housekeeping
+
+    /// Does the periodic work, and gives up the plan once no shard has a backup any more.
+    mutating func tend(_ host: any RouterHost, _ forwarder: inout Forwarder) {
+        guard let plan else { return }
+        if let end = loadingUntil, forwarder.now >= end || !Self.isLoading(host) {
+            loadingUntil = nil
+        }
+        // Some changes have no reply that waits for them.
+        stream.isDue = true
+        if host.loop == 0 {
+            report(plan, host, at: forwarder.now)
+            askForReadItems(plan, host, &forwarder)
+        }
+        if plan.table.topology.ring.backups.isEmpty, held.isEmpty,
+            host.allSatisfy({ !$0.backups.source.isInUse && !$0.backups.isSweeping })
+        {
+            (self.plan, stream, held) = (nil, BackupStream(), HeldReplies())
+        }
+    }
+
+    private mutating func report(_ plan: BackupPlan, _ host: any RouterHost, at now: Instant) {
+        guard let id = plan.outgoing?.id, reported.map({ $0.id != id || now >= $0.until }) ?? true,
+            host.allSatisfy({ $0.backups.source.completedID == id })
+        else { return }
+        reported = (id, now.advanced(by: Self.reportInterval))
+        host.notify(.backup(BackupReport(id: id, .complete)))
+    }
+
+    /// Sends each owner an empty message while this node evicts.
+    ///
+    /// Nobody reads a backup, so it is evicted long before the item that it stands for.
+    private mutating func askForReadItems(
+        _ plan: BackupPlan, _ host: any RouterHost, _ forwarder: inout Forwarder
+    ) {
+        let current = host.use(0) { $0.store.turnover }
+        guard current - turnover >= Self.refreshTurnover else { return }
+        turnover = current
+        for backup in plan.incoming {
+            guard let link = forwarder.openLink(to: backup.owner),
+                link.pointee.output.unsent < OpenLink.outputLimit
+            else { continue }
+            PeerFrame(.backup, epoch: forwarder.epoch).encode(into: &link.pointee.output.bytes)
+            forwarder.links.activate(link)
+        }
+    }
+}

@@ -1,0 +1,125 @@
+// The steps of `kiln backup`: change the list, wait for the protection, and show it.
+internal import Glibc
+
+/// The reply to `kiln backup`.
+struct BackupAnswer: ClusterAnswer {
+    struct Owner: Decodable {
+        let name: String
+        let backupNode: String?
+        let ownedShare, protectedShare: Double
+    }
+
+    let epoch: Int
+    let prefixes: [String]
+    let protectedShare: Double
+    let isProtected, isMember: Bool
+    let warning: String?
+    let owners: [Owner]
+
+    /// Returns a share as a percentage, rounded down so that only all of it is 100 %.
+    static func percent(_ share: Double) -> String { "\(Int(share * 100 + 1e-9)) %" }
+
+    var heading: [(name: String, value: String)] {
+        guard !prefixes.isEmpty else { return [("backed up", "nothing")] }
+        return [
+            ("backed up", printable(prefixes.joined(separator: " "))),
+            ("protected", Self.percent(protectedShare)),
+        ] + (warning.map { [("warning", printable($0))] } ?? [])
+    }
+
+    var rows: Table? {
+        guard !owners.isEmpty else { return nil }
+        return Table(["OWNER", "BACKUP NODE", ">KEYS", ">PROTECTED"], of: owners) {
+            [
+                $0.name, $0.backupNode ?? "none", Self.percent($0.ownedShare + 0.005),
+                Self.percent($0.protectedShare),
+            ]
+        }
+    }
+}
+
+/// One run of `kiln backup` against a node.
+public struct BackupSession {
+    /// The default limit of a wait for the protection.
+    public static let defaultWaitSeconds = 600
+    private static let pollMicroseconds: UInt32 = 50_000
+    /// The time for which the protection must last, which bridges the gaps between hand-offs.
+    private static let steadyTime = Duration.milliseconds(1_500)
+    /// The time that a node gets to apply a change that it has just reported.
+    private static let applyingSeconds = 5
+
+    private let server: ServerAddress
+    /// The epoch of the change that the report must include.
+    private var epoch = 0
+
+    /// Creates a session with the node at `server`.
+    public init(at server: ServerAddress) { self.server = server }
+
+    /// Adds or removes percent-encoded prefixes, each with its `*`.
+    public mutating func change(
+        _ patterns: [String], removing: Bool, _ client: inout MemcachedClient
+    ) throws(ConsoleError) {
+        let reply = try client.ask(["backup", removing ? "remove" : "add"] + patterns)
+        let change = try ChangeAnswer(json: reply, from: server)
+        if let text = change.done, text.hasPrefix("nothing changed") {
+            throw .refused(server: server.description, reply: text)
+        }
+        epoch = change.epoch
+    }
+
+    /// Describes the backups; with `waitingSeconds`, only once all chosen keys are protected.
+    public func report(
+        waitingSeconds: Int?, _ client: inout MemcachedClient
+    ) throws(ConsoleError) -> ClusterReport {
+        let clock = ContinuousClock()
+        let end = clock.now + .seconds(waitingSeconds ?? Self.applyingSeconds)
+        var protectedSince: ContinuousClock.Instant?
+        while true {
+            let reply: [UInt8]
+            do throws(ConsoleError) { reply = try client.ask(["backup"]) } catch {
+                // A node that has just started has no table yet.
+                guard case .refused(_, let text) = error, text.hasPrefix("SERVER_ERROR"),
+                    waitingSeconds != nil, clock.now < end
+                else { throw error }
+                usleep(Self.pollMicroseconds)
+                continue
+            }
+            let state = try BackupAnswer(json: reply, from: server)
+            let isCurrent = state.epoch >= epoch
+            protectedSince =
+                isCurrent && state.isProtected && state.isMember ? protectedSince ?? clock.now : nil
+            let isSteady = protectedSince.map { clock.now - $0 >= Self.steadyTime } ?? false
+            if waitingSeconds == nil ? isCurrent : isSteady {
+                return try ClusterReport(.backup, reply, server: server)
+            }
+            if isCurrent && state.prefixes.isEmpty {
+                throw .refused(server: server.description, reply: "no key is backed up")
+            }
+            guard clock.now < end || protectedSince != nil else {
+                throw .unprotected(reason: Self.lack(state))
+            }
+            usleep(Self.pollMicroseconds)
+        }
+    }
+
+    /// Returns true if keys are backed up and all are protected.
+    func isProtected() throws(ConsoleError) -> Bool {
+        var client = try MemcachedClient(administering: server)
+        // An older release does not know the verb.
+        guard let reply = try client.askIfPossible(["backup"]) else { return false }
+        return try BackupAnswer(json: reply, from: server).isProtected
+    }
+
+    /// Waits until all backed-up keys are protected, for at most the default time.
+    func awaitProtection() throws(ConsoleError) {
+        var client = try MemcachedClient(administering: server)
+        _ = try report(waitingSeconds: Self.defaultWaitSeconds, &client)
+    }
+
+    private static func lack(_ state: BackupAnswer) -> String {
+        guard state.isMember else { return "this node has not joined the cluster yet" }
+        return state.owners.contains { $0.backupNode == nil }
+            ? "backups need a second node that owns keys"
+            : "only \(BackupAnswer.percent(state.protectedShare)) of the keys are protected"
+    }
+}

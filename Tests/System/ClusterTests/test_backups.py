@@ -1,0 +1,242 @@
+"""Backed-up keys survive the loss of one machine, and `kiln backup` says when they would."""
+
+import json
+import threading
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+import pytest
+
+from blackbox.cluster import Cluster, Node, run_kiln
+from blackbox.servers import Server
+from blackbox.waiting import wait_until
+from test_hiccups import paused
+from test_upgrade import use_previous_release
+
+SESSIONS = [b"session:%d" % number for number in range(120)]
+
+
+def backup(node, *words):
+    return run_kiln("backup", *words, "--server", node.name, timeout=150)
+
+
+def protect(node):
+    result = backup(node, "--wait", "--timeout", "120", "-o", "json")
+    assert result.returncode == 0, result.stderr
+    return json.loads(result.stdout)
+
+
+def fill(node, keys):
+    with node.connect() as client:
+        assert {client.set(key, b"of " + key, ttl=3600) for key in keys} == {b"STORED"}
+
+
+def missing(node, keys):
+    with node.connect() as client:
+        return [key for key in keys if client.get(key) != b"of " + key]
+
+
+def keys_of(cluster, number, keys):
+    owners = cluster.owners([key.decode() for key in keys])
+    return [key for key in keys if owners[key.decode()] == number]
+
+
+@contextmanager
+def counting(node: Node, keys: list[bytes]) -> Iterator[dict[bytes, list[bytes]]]:
+    """Increments and reads each key from a thread of its own, and collects the replies."""
+    replies = {key: [] for key in keys}
+    stop = threading.Event()
+
+    def count(key):
+        with node.connect() as client:
+            while not stop.wait(0.005):
+                replies[key].append(client.ask_line(b"incr %b 1\r\n" % key))
+                if client.get(key) is None:
+                    replies[key].append(b"miss")
+
+    with node.connect() as client:
+        assert {client.set(key, b"0") for key in keys} == {b"STORED"}
+    threads = [threading.Thread(target=count, args=(key,)) for key in keys]
+    for thread in threads:
+        thread.start()
+    try:
+        wait_until(lambda: all(replies.values()), "every counter runs")
+        yield replies
+        seen = {key: len(found) for key, found in replies.items()}
+        wait_until(lambda: all(len(replies[key]) > seen[key] + 1 for key in keys), "every counter goes on")
+    finally:
+        stop.set()
+        for thread in threads:
+            thread.join()
+
+
+def assert_no_increment_lost(replies, unknown_limit):
+    for key, found in replies.items():
+        numbers = [int(reply) for reply in found if reply.isdigit()]
+        others = [reply for reply in found if not reply.isdigit()]
+        assert numbers == sorted(set(numbers)), key
+        assert set(others) <= {b"SERVER_ERROR outcome unknown"} and len(others) <= unknown_limit, (key, others)
+        assert len(numbers) <= numbers[-1] <= len(found), key
+
+
+@pytest.mark.parametrize("threads", [1, 2])
+def test_items_survive_a_killed_owner_with_their_flags_lives_and_cas_numbers(threads):
+    with Cluster([1, 1, 1], threads=threads) as cluster:
+        victim, entry = cluster.leader(), cluster.nodes[(cluster.leader() + 1) % 3]
+        plain = [b"row:%d" % number for number in range(60)]
+        fill(entry, SESSIONS[:60] + plain)
+        assert backup(entry, "session:*").returncode == 0
+        protect(entry)
+        fill(entry, SESSIONS[60:])
+        lost, own = keys_of(cluster, victim, plain), keys_of(cluster, victim, SESSIONS)
+        large, deleted, kept = own[-1], own[-2], own[:-2]
+        with entry.connect() as client:
+            assert client.set(large, b"x" * 700_000) == b"STORED"
+            assert client.ask_line(b"delete %b\r\n" % deleted) == b"DELETED"
+            before = [client.ask_line(b"mg %b c f\r\n" % key) for key in kept]
+            cluster.nodes[victim].kill()
+            # The backup node answers at once, in all forms of a read.
+            assert missing(entry, kept) == []
+            client.send(b"get %b\r\n" % b" ".join(kept + lost))
+            assert [(client.read_line().split()[1], client.read_line())[0] for _ in kept] == kept
+            assert client.read_line() == b"END"
+            assert client.set(b"session:new", b"1") == b"STORED"
+            cluster.await_ring(2)
+            assert [client.ask_line(b"mg %b c f\r\n" % key) for key in kept] == before
+            assert 3_400 < int(client.ask_line(b"mg %b t\r\n" % kept[0]).removeprefix(b"HD t")) <= 3_600
+            assert (client.get(large), client.get(deleted)) == (b"x" * 700_000, None)
+        assert missing(entry, plain) == lost != []
+
+
+def test_counters_lose_no_increment_when_nodes_pause_die_and_reboot_in_turn():
+    with Cluster([1, 1, 1, 0], "--backup", "rate:*", "--backup", "session:*", "--voters", "3") as cluster:
+        entry = cluster.nodes[3]
+        protect(entry)
+        fill(entry, SESSIONS)
+        with counting(entry, [b"rate:%d" % number for number in range(8)]) as replies:
+            with paused(cluster.nodes[0]):
+                wait_until(lambda: len(entry.verb("backup")["owners"]) == 2, "the paused node is removed")
+            for number, end in ((1, Node.kill), (2, Node.stop)):
+                cluster.await_ring(4)
+                protect(entry)
+                end(cluster.nodes[number])
+                cluster.restart(number)
+                protect(cluster.nodes[number])
+        assert_no_increment_lost(replies, unknown_limit=3)
+        assert missing(entry, SESSIONS) == []
+
+
+def test_a_write_waits_for_a_silent_backup_node_and_other_reads_do_not():
+    with Cluster([1, 1, 1], "--backup", "session:*") as cluster:
+        state = protect(cluster.nodes[0])
+        node = next(int(owner["backup_node"][1:]) for owner in state["owners"] if owner["name"] == "n0")
+        owner, entry = cluster.nodes[0], cluster.nodes[3 - node]
+        written, read = keys_of(cluster, 0, SESSIONS)[:2]
+        fill(owner, [written, read])
+        with entry.connect() as writer, owner.connect() as reader, paused(cluster.nodes[node]):
+            writer.send(b"set %b 0 0 3\r\nnew\r\n" % written)
+            wait_until(lambda: owner.statistics("cluster")["cluster_held_replies"] == "1", "the reply is held")
+            assert reader.get(read) == b"of " + read
+            assert writer.read_line() == b"STORED"
+            assert reader.get(written) == b"new"
+
+
+def test_changing_the_list_and_restarting_in_place_under_load_fail_no_request():
+    with Cluster([1, 1, 1], threads=2) as cluster:
+        node = cluster.nodes[0]
+        with counting(node, [b"rate:%d" % number for number in range(6)]) as replies:
+            for words in (["rate:*"], ["*", "--force"], ["--remove", "rate:*"]):
+                assert backup(node, *words, "--wait").returncode == 0
+            result = run_kiln("restart", "--all", "--server", node.name, timeout=150)
+            assert result.returncode == 0, result.stderr
+            assert node.verb("backup")["is_protected"]
+            assert backup(node, "--remove", "*").stdout == "backed up  nothing\n"
+        assert_no_increment_lost(replies, unknown_limit=0)
+        wait_until(
+            lambda: sum(int(one.statistics()["curr_items"]) for one in cluster.nodes) == 6, "the backups are freed"
+        )
+
+
+def test_flushes_reach_the_backups():
+    with Cluster([1, 1, 1], "--backup", "session:*") as cluster:
+        entry = cluster.nodes[0]
+        protect(entry)
+        fill(entry, SESSIONS)
+        assert run_kiln("flush", "session:1*", "--server", entry.name).returncode == 0
+        fill(entry, SESSIONS[100:])
+        cluster.nodes[1].kill()
+        flushed = [key for key in SESSIONS[:100] if key.startswith(b"session:1")]
+        assert missing(entry, SESSIONS) == flushed
+        cluster.await_ring(2)
+        assert missing(entry, SESSIONS) == flushed
+
+
+def test_a_full_backup_node_keeps_the_items_that_are_read():
+    with Cluster([1, 1, 1], "--backup", "session:*") as cluster:
+        entry = cluster.nodes[0]
+        protect(entry)
+        fill(entry, SESSIONS)
+        with entry.connect() as client:
+            for step in range(120):
+                rows = (b"set row:%d:%d 0 0 4000 noreply\r\n%b\r\n" % (step, n, b"x" * 4000) for n in range(800))
+                client.send(b"".join(rows))
+                assert missing(entry, SESSIONS) == []
+        assert all(int(node.statistics()["evictions"]) > 0 for node in cluster.nodes)
+        time.sleep(0.5)  # The last request for the read items is sent with the next tick.
+        cluster.nodes[1].kill()
+        assert len(missing(entry, SESSIONS)) <= len(keys_of(cluster, 1, SESSIONS)) // 20
+
+
+def test_the_loss_of_a_zone_loses_nothing():
+    class Zoned(Cluster):
+        def launch(self, number, flags):
+            return Node(*flags, "--zone", f"z{number // 2}")
+
+    with Zoned([1] * 5, "--backup", "session:*", "--voters", "5") as cluster:
+        entry = cluster.nodes[4]
+        wait_until(lambda: len(entry.verb("raft")["voters"]) == 5, "five voters")
+        owners = protect(entry)["owners"]
+        assert all(int(owner["name"][1]) // 2 != int(owner["backup_node"][1]) // 2 for owner in owners)
+        fill(entry, SESSIONS)
+        for node in cluster.nodes[:2]:
+            node.kill()
+        cluster.await_ring(3)
+        assert missing(entry, SESSIONS) == []
+
+
+def test_the_command_shows_the_protection_and_refuses_mistakes():
+    with Cluster([1]) as cluster:
+        node = cluster.nodes[0]
+        for words, code, text in (
+            (["session:"], 64, "must end in *"),
+            (["*"], 64, "--force"),
+            (["--remove"], 64, "needs the prefixes"),
+            (["--remove", "a*"], 1, "a* is not in the list, which is empty"),
+            (["--wait"], 1, "no key is backed up"),
+            ([f"p{number}:*" for number in range(17)], 1, "at most 16 prefixes"),
+            (["a*", "--wait", "--timeout", "1"], 75, "a second node"),
+        ):
+            result = backup(node, *words)
+            assert (result.returncode, text in result.stderr) == (code, True), (words, result.stderr)
+        assert backup(node).stdout.split("\n")[:2] == ["backed up  a*", "protected  0 %"]
+        cluster.weights.append(1)
+        cluster.nodes.append(cluster._start(1))
+        state = protect(cluster.nodes[1])
+        assert (state["prefixes"], state["protected_share"]) == (["a*"], 1)
+        assert [owner["backup_node"] for owner in state["owners"]] == ["n1", "n0"]
+    result = run_kiln("serve", "-p", "0", "--backup", "a*")
+    assert result.returncode == 64 and "needs a cluster" in result.stderr
+    with Server("kiln") as alone:
+        assert backup(alone).returncode == 1
+
+
+def test_backups_wait_until_every_member_has_them(monkeypatch):
+    with Cluster([1, 1]) as cluster:
+        with monkeypatch.context() as patch:
+            use_previous_release(patch)
+            cluster.weights.append(1)
+            cluster.nodes.append(cluster._start(2))
+        cluster.await_ring(3)
+        result = backup(cluster.nodes[0], "a*")
+        assert result.returncode != 0 and "older release" in result.stderr
