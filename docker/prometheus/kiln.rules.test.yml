@@ -211,6 +211,15 @@ tests:
         eval_time: 16m
         exp_samples:
           - {labels: 'ALERTS{alertname="KilnKeysUnprotected",alertstate="firing",job="kiln",severity="warning"}', value: 1}
+  - name: KilnBackupsIncomplete
+    interval: 1m
+    input_series:
+      - {series: 'kiln_backup_unprotected_ratio{job="kiln",instance="n1"}', values: '0.33x20'}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 16m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="KilnBackupsIncomplete",alertstate="firing",job="kiln",severity="warning"}', value: 1}
   - name: KilnDiskFull
     interval: 1m
     input_series:

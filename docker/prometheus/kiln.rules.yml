@@ -93,6 +93,15 @@ groups:
         annotations:
           summary: "Clients of {{ $labels.job }} may read stale values after a node was down"
           runbook: "`kiln clients` says why, and which `kiln after-outage` setting to choose."
+      - alert: KilnBackupsIncomplete
+        expr: max by (namespace, job) (kiln_backup_unprotected_ratio) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }} would lose backed-up keys with one machine"
+          runbook: >-
+            `kiln backup` shows each owner's backup node and progress. Backups need two nodes that own keys, and keys
+            are unprotected while they move (`kiln ring`). See docs/operating/backups.md.
       - alert: KilnNobodyLeads
         expr: max by (namespace, job) (kiln_raft_leader_known) == 0
         for: 15s

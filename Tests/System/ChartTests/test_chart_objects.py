@@ -86,6 +86,11 @@ def test_a_new_cluster_waits_for_no_more_nodes_than_the_option_allows(helm, repl
     assert find(helm.render({"replicas": replicas}), "ConfigMap")["data"]["bootstrap-expect"] == expected
 
 
+def test_backed_up_prefixes_reach_the_nodes(helm):
+    objects = helm.render({"backup": ["session:*", "rate:*"]})
+    assert variables(find(objects, "StatefulSet"))["KILN_BACKUP"] == "session:* rate:*"
+
+
 def test_the_chart_test_retries_until_a_deadline_within_the_timeout_of_helm(helm):
     pod = find(helm.render({}), "Pod")["spec"]
     assert pod["restartPolicy"] == "OnFailure" and pod["activeDeadlineSeconds"] < 300
@@ -104,6 +109,7 @@ def test_memory_for_items_follows_the_limit(helm, limit, items):
     [
         ({"replica": 5}, "replica"),
         ({"replicas": 0}, "replicas"),
+        ({"backup": ["session:"]}, "backup"),
         ({"resources": {"limits": {"memory": "64Mi"}}}, "at least 128Mi"),
         ({"resources": {"limits": {"memory": "512m"}}}, "memory"),
         ({"settings": {"port": 1}}, "the chart sets port"),

@@ -20,6 +20,10 @@ resources:
 # For clients that list the pods, set after-outage: auto, or keep if their values never change (Loki, Mimir).
 settings: {}
 
+# Prefixes of the keys that survive the loss of a pod, such as ["session:*"]. They apply when the cluster is created;
+# `kiln backup` changes them later.
+backup: []
+
 # The time that a stopping pod has to hand its items to the others, and a starting pod to get its share.
 drainSeconds: 180
 # The time between one pod becoming ready and an upgrade stopping the next.

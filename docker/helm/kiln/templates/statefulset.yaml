@@ -5,6 +5,7 @@
 {{- $saveSeconds = get .Values.settings "save-timeout" | default 15 -}}
 {{- $settings = merge $settings (dict "save-to" "/var/lib/kiln/items" "save-timeout" $saveSeconds) -}}
 {{- end -}}
+{{- with .Values.backup }}{{ $_ := set $settings "backup" (join " " .) }}{{ end -}}
 {{- if .Values.memoryFile -}}
 {{- $_ := set $settings "memory-file" "/run/kiln/items" -}}
 {{- end -}}
