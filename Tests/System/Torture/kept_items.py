@@ -2,6 +2,7 @@
 
 import random
 import signal
+import subprocess
 from collections.abc import Iterator
 
 from faults import Fault
@@ -62,6 +63,8 @@ MEMORY_FILE_FAULTS: dict[str, tuple[Fault, float, float]] = {
 SAVE_TO_FAULTS: dict[str, tuple[Fault, float, float]] = {"reboot-all": (reboot_all, 0.1, 1)}
 #: The faults after which an item can only have come from a file.
 TOTAL_RESTARTS = ("kill-all", "reboot-all")
+#: The faults that backups need not survive: they can hit several machines, or one while keys move.
+BEYOND_BACKUPS = (*TOTAL_RESTARTS, "kill-two", "split", "skip-files", "cross")
 
 
 class Witnesses:
@@ -74,6 +77,8 @@ class Witnesses:
         self.written: list[bytes] = []
         #: The number of witnesses that survived, by fault, for the total restarts so far.
         self.kept: dict[str, int] = {}
+        #: The number of witnesses that had to survive a fault because they were protected.
+        self.protected = 0
 
     def write(self) -> None:
         """Gives every witness a new value."""
@@ -81,6 +86,9 @@ class Witnesses:
         self.written = []
         # `wait_for` retries after a lost connection, which a busy machine can cause.
         self.world.wait_for(self._write, STEP_SECONDS)
+        if self.world.backs_up:
+            waiting = self.world.command(0, "backup", "--wait", "--timeout", "120")
+            subprocess.run(waiting, check=True, stdout=subprocess.DEVNULL)
 
     def check(self, fault: str) -> list[Violation]:
         """Returns the witnesses that have a stale value after a fault, and counts those that survived."""
@@ -94,7 +102,10 @@ class Witnesses:
         self.world.wait_for(is_read, LOADING_SECONDS)
         if fault in TOTAL_RESTARTS:
             self.kept[fault] = self.kept.get(fault, 0) + len(found)
-        return [
+        protected = self.written if self.world.backs_up and fault not in BEYOND_BACKUPS else []
+        self.protected += len(protected)
+        lost = [Violation(Kind.LOST_ITEM, key.decode(), f"after {fault}", []) for key in protected if key not in found]
+        return lost + [
             Violation(Kind.STALE_READ, key.decode(), f"after {fault} it is {value!r}, not {self.round}", [])
             for key, value in found.items()
             if value != b"%d" % self.round

@@ -46,6 +46,12 @@ def test_a_short_torture_of_nodes_that_keep_their_items(tmp_path: Path) -> None:
     assert kept["reboot-all"] > 0
 
 
+def test_a_short_torture_with_backups(tmp_path: Path) -> None:
+    """A killed and a paused node cost no item."""
+    output = torture(tmp_path, "--time", "0", "--backups", "--fault", "kill", "--fault", "pause")
+    assert "120 protected items were checked" in output
+
+
 def test_a_short_torture_with_a_crossing_and_a_near_node(tmp_path: Path) -> None:
     """The cluster follows clients that hash, and nodes restart in place meanwhile."""
     output = torture(tmp_path, "--time", "0", "--near", "1", "--fault", "cross", "--fault", "restart-in-place")

@@ -38,7 +38,12 @@ class Torture(Driver):
         self.say(f"seed {options.seed}, {options.nodes} nodes, {options.near} near nodes")
         count = options.nodes + options.near
         with World(
-            count, near=options.near, threads=options.threads, has_memory_files=options.memory_file, saves=options.save_to
+            count,
+            near=options.near,
+            threads=options.threads,
+            has_memory_files=options.memory_file,
+            saves=options.save_to,
+            backs_up=options.backups,
         ) as world:
             witnesses = Witnesses(world)
             if not world.is_apart:
@@ -67,6 +72,8 @@ class Torture(Driver):
         )
         for fault, count in witnesses.kept.items():
             self.say(f"{count} items were kept across {fault}")
+        if options.backups:
+            self.say(f"{witnesses.protected} protected items were checked")
         near_reads = sum(self.near_reads.values())
         if options.near:
             self.say(f"at least {near_reads} reads from the copies of near nodes")
@@ -148,6 +155,7 @@ def main(arguments: list[str]) -> int:
     words.add_argument("--pause", type=float, default=0.004, help="a client's mean pause between requests, in seconds")
     words.add_argument("--memory-file", action="store_true", help="nodes keep their items in a memory file")
     words.add_argument("--save-to", action="store_true", help="nodes save their items when they stop")
+    words.add_argument("--backups", action="store_true", help="all keys are backed up, and must survive one machine's faults")
     options = parse(words, arguments)
     if options.near and (options.memory_file or options.save_to):
         words.error("--near cannot be combined with --memory-file or --save-to, whose faults stop all nodes")

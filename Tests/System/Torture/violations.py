@@ -19,6 +19,8 @@ class Kind(StrEnum):
 
     #: A value was seen although a newer one had been there.
     STALE_READ = "stale read"
+    #: A protected item did not survive the loss of one machine.
+    LOST_ITEM = "lost item"
     #: Two operations replaced the same value.
     LOST_UPDATE = "lost update"
     #: A value or a number that nobody has written, or not yet.

@@ -53,6 +53,7 @@ class World(Cluster):
         near: int = 0,
         has_memory_files: bool = False,
         saves: bool = False,
+        backs_up: bool = False,
     ):
         """Starts ``count`` nodes; the last ``near`` of them own nothing and share their memory with programs."""
         self.is_apart = reason_to_skip() is None
@@ -62,6 +63,7 @@ class World(Cluster):
         self.memory = memory
         self.has_memory_files = has_memory_files
         self.saves = saves
+        self.backs_up = backs_up
         #: The nodes that start without `--memory-file` and `--save-to` for now.
         self.without_files: set[int] = set()
         self._groups: list[Path] = []
@@ -87,6 +89,8 @@ class World(Cluster):
             flags += ["--weight", "0", "-s", str(self.socket(number)), "-a", "777", "--near-memory", "8"]
         else:
             flags += ["--data-dir", str(self.disk(number))]
+            if self.backs_up:
+                flags += ["--backup", "*"]
             if self.has_memory_files and number not in self.without_files:
                 flags += ["--memory-file", str(self.memory_path(number))]
             if self.saves and number not in self.without_files:
