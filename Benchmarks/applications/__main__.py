@@ -83,6 +83,12 @@ def parse_options() -> argparse.Namespace:
         default="",
         help="more options for the nodes, as in --kiln-options='--memory-file {directory}/{node}'",
     )
+    add(
+        "--backups",
+        choices=["none", "recipes", "all"],
+        default="none",
+        help="the keys that Kiln backs up; recipes: sessions, rate limits and WordPress's flush number",
+    )
     add("--ignore-timeouts", action="store_true", help="do not hold timeouts against Kiln, for a busy machine")
     add("--logs", type=Path, metavar="FOLDER", help="write each round's bad pages and server logs there")
     return parser.parse_args()
@@ -123,6 +129,7 @@ def plan(options: argparse.Namespace) -> list[Job]:
             outage_seconds=options.outage,
             recovery_seconds=options.recovery,
             kiln_flags=options.kiln_options,
+            backups=options.backups,
             names=options.names,
             holds_near_socket=options.near_socket == "held",
             logs=options.logs,

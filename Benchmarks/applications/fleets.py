@@ -114,6 +114,13 @@ class KilnFleet(Fleet):
         # The counters start from 0, so the requests since `save_counts` are missing from the totals.
         self._last_seen.clear()
 
+    def back_up(self, patterns: list[str]) -> None:
+        """Makes these the backed-up keys, and waits until they are protected."""
+        listed = self._cluster.nodes[self.leader()].verb("backup")["prefixes"]
+        if outdated := [pattern for pattern in listed if pattern not in patterns]:
+            self._administer("backup", "--remove", *outdated)
+        self._administer("backup", "--force", "--wait", *patterns)
+
     def expect_near_node(self) -> None:
         """Makes `await_health` wait for one more member."""
         self._cluster.near_nodes += 1

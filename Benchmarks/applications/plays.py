@@ -48,6 +48,8 @@ class Job:
     outage_seconds: float
     recovery_seconds: float
     kiln_flags: list[str]
+    #: The keys that Kiln backs up: `none`, those of the manual's `recipes`, or `all`.
+    backups: str
     #: The number of names under which clients list a single address.
     names: int
     holds_near_socket: bool
@@ -213,6 +215,10 @@ def with_censuses(played: Round, applications: list[Application], owners: list[i
 def play_round(stage: Stage, applications: list[Application], number: int) -> Round:
     fleet, job = stage.fleet, stage.job
     prepare(fleet, applications, number)
+    recipes = [pattern.format(round=number) for one in applications for pattern in one.backed_up]
+    patterns = {"none": [], "recipes": recipes, "all": ["*"]}[job.backups]
+    if isinstance(fleet, KilnFleet) and patterns:
+        fleet.back_up(patterns)
     owners = article_owners(fleet, applications) if job.way == Way.name else []
     fleet.take_counts()
     pages: list[Page] = []

@@ -86,6 +86,7 @@ class Django(ObjectSite):
     """Django under gunicorn, with pymemcache, and with sessions in the cache."""
 
     name = "django"
+    backed_up = (":1:django.contrib.sessions.cache*",)
     title = "Django"
     pages_per_second = 10
     users_per_visitor = 5
@@ -129,6 +130,7 @@ class WordPressCache(ObjectSite):
     """pecl-memcache, called as WordPress's Memcached Object Cache calls it."""
 
     name = "wordpress"
+    backed_up = ("wp:{round}:flush_number*",)
     title = "pecl-memcache"
     pages_per_second = 4
     objects = 500
@@ -189,6 +191,7 @@ class PhpSessions(SessionSite):
     """PHP's sessions in php-memcached."""
 
     name = "sessions"
+    backed_up = ("memc.sess.key.*",)
     title = "PHP sessions"
     pages_per_second = 6
     users_per_visitor = 5
@@ -203,6 +206,7 @@ class RubySessions(SessionSite):
     """Rack's sessions in Dalli."""
 
     name = "ruby"
+    backed_up = ("rack:session:*",)
     title = "Dalli sessions"
     pages_per_second = 8
     users_per_visitor = 8
@@ -224,6 +228,7 @@ class RateLimiter(Application):
     """A counter for each user, in pymemcache."""
 
     name = "limiter"
+    backed_up = ("LIMITER/*",)
     title = "rate limiter"
     pages_per_second = 5
     users_per_visitor = 5

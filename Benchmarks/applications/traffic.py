@@ -149,6 +149,8 @@ class Application(ABC):
     lesson: ClassVar[str] = "/lesson"
     #: True if the client avoids a failed server on later pages, too.
     bans_servers: ClassVar[bool] = False
+    #: The keys that the manual's recipes back up; `{round}` stands for the round's number.
+    backed_up: ClassVar[tuple[str, ...]] = ()
 
     def __init__(self, directory: Path, addresses: Sequence[str] = ADDRESSES) -> None:
         self.directory = directory

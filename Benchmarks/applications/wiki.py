@@ -25,6 +25,7 @@ class MediaWiki(Application):
     """MediaWiki with its own client, and with its main, message, parser and session caches on the servers."""
 
     name = "mediawiki"
+    backed_up = ("wiki-{round}:MWSession:*",)
     title = "MediaWiki"
     pages_per_second = 2
     visitors = 2
