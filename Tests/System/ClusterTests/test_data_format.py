@@ -6,6 +6,8 @@
 
 `data/format-2.tar.gz` has the same nodes in the format of commit fadf349. Their cluster was created with
 `--client-hash oaat-mod-3`, and has crossed to clients that hash by CRC-32 over n1, n2 and n3.
+
+`data/format-3.tar.gz` has the same nodes in the format of commit cdc0656. They back up `session:*` and `rate:*`.
 """
 
 import tarfile
@@ -90,3 +92,13 @@ def test_format_2_opens(nodes: list[StoredNode]) -> None:
         return [item["owner"] for item in node.verb("ring locate " + " ".join(keys))["keys"]] == homes
 
     wait_until(lambda: all(map(is_followed, nodes)), lambda: f"homes: {[node.log()[-1500:] for node in nodes]}", 60)
+
+
+@pytest.mark.parametrize("data_format", ["3"])
+def test_format_3_opens(nodes: list[StoredNode]) -> None:
+    def is_protected(node: StoredNode) -> bool:
+        state = node._ask("backup")[1]
+        return state is not None and state["is_protected"] and len(state["owners"]) == 3
+
+    wait_until(lambda: all(map(is_protected, nodes)), lambda: f"backups: {[node.log()[-1500:] for node in nodes]}", 60)
+    assert nodes[0].verb("backup")["prefixes"] == ["session:*", "rate:*"]
