@@ -89,6 +89,11 @@ def test_two_nodes_do_not_survive_every_loss():
         assert "three nodes" in await_problem(cluster.nodes[0], "resilience", "one voter")["advice"]
 
 
+def test_keys_without_a_backup_node_are_named():
+    with Cluster([1], "--backup", "session:*") as cluster:
+        assert "second node" in await_problem(cluster.nodes[0], "resilience", "backed-up keys")["advice"]
+
+
 def test_an_older_release_is_named(monkeypatch):
     with Cluster([1, 1, 1]) as cluster, monkeypatch.context() as former:
         use_previous_release(former)
