@@ -56,7 +56,8 @@ def kiln_system() -> Iterator[System]:
     """Runs three nodes that back up every counter."""
     with tempfile.NamedTemporaryFile() as key:
         Path(key.name).write_text("5a" * 32)
-        with NetworkCluster(3, Path(key.name), "--backup", "count:*") as cluster:
+        cluster = NetworkCluster(3, Path(key.name), "--backup", "count:*")
+        with cluster:
             wait_until(lambda: cluster.nodes[0].verb("backup")["is_protected"], "the keys are protected")
             addresses = [node.address for node in cluster.nodes]
             yield System(cluster.network, addresses, [cluster.nodes[0].process], b"ma count:%d N0 J1 v\r\n")

@@ -23,10 +23,23 @@ public struct KeyList: Report {
             return
         }
         for member in members where isComplete {
-            var other = try MemcachedClient(
-                to: try ServerAddress(member.client).under(server.security))
-            try add(from: &other, prefix, limit)
+            let address = try ServerAddress(member.client).under(server.security)
+            do throws(ConsoleError) {
+                var other = try MemcachedClient(to: address)
+                try add(from: &other, prefix, limit)
+            } catch {
+                switch error {
+                case .cannotConnect(_, let reason), .connectionLost(_, let reason):
+                    throw .explained(error, text: Self.unlisted(member, reason))
+                default: throw error
+                }
+            }
         }
+    }
+
+    private static func unlisted(_ member: MembersAnswer.Member, _ reason: String) -> String {
+        "cannot list the keys of \(printable(member.name)) (\(reason)): each node is asked"
+            + " directly, so it must be running, and may need --ca-file and --user"
     }
 
     /// Returns the members that may own keys; nil for memcached or a standalone node.

@@ -142,6 +142,17 @@ def test_a_write_waits_for_a_silent_backup_node_and_other_reads_do_not():
             assert reader.get(written) == b"new"
 
 
+def test_a_write_to_a_paused_owner_fails_without_closing_the_connection():
+    with Cluster([1, 1, 1], "--backup", "session:*") as cluster:
+        entry = cluster.nodes[0]
+        protect(entry)
+        key = keys_of(cluster, 1, SESSIONS)[0]
+        fill(entry, [key])
+        with entry.connect() as client, paused(cluster.nodes[1]):
+            assert client.set(key, b"new") == b"SERVER_ERROR outcome unknown"
+            assert client.get(key) == b"of " + key
+
+
 def test_changing_the_list_and_restarting_in_place_under_load_fail_no_request():
     with Cluster([1, 1, 1], threads=2) as cluster:
         node = cluster.nodes[0]

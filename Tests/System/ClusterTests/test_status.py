@@ -94,6 +94,21 @@ def test_keys_without_a_backup_node_are_named():
         assert "second node" in await_problem(cluster.nodes[0], "resilience", "backed-up keys")["advice"]
 
 
+def test_a_node_in_quarantine_is_named():
+    with Cluster([1, 1, 1]) as cluster:
+        node, flapping = cluster.nodes[cluster.leader()], (cluster.leader() + 1) % 3
+
+        def member():
+            return next(one for one in node.verb("members")["members"] if one["name"] == f"n{flapping}")
+
+        for _ in range(3):
+            wait_until(lambda: member()["in_ring"], "it owns keys", 60)
+            pause(cluster.nodes[flapping].process)
+            wait_until(lambda: not member()["in_ring"], "it is removed")
+            resume(cluster.nodes[flapping].process)
+        assert "quarantine" in await_problem(node, "serving", f"given to n{flapping}")["advice"]
+
+
 def test_an_older_release_is_named(monkeypatch):
     with Cluster([1, 1, 1]) as cluster, monkeypatch.context() as former:
         use_previous_release(former)

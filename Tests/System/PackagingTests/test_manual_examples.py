@@ -79,7 +79,8 @@ def test_going_to_production(tmp_path: Path, way: str) -> None:
         own = own.replace("cache1", f"cache{number}").replace("0.0.0.0:", f"10.0.0.{number}:")
         (tmp_path / f"{number}.conf").write_text(own.replace("/var/lib/kiln", str(tmp_path / f"data{number}")))
         steps.append(f"kiln serve --config {number}.conf &")
-    steps += [check.replace("kiln status", "until kiln status > status.txt; do sleep 0.1; done; cat status.txt"), backup]
+    steps += [check.replace("kiln status", "until kiln status > status.txt; do sleep 0.1; done; cat status.txt")]
+    steps += [backup]
     app = "--user app --password-file app.password --server 10.0.0.2"
     if near:
         (tmp_path / "near.conf").write_text(near[0])

@@ -12,6 +12,8 @@ struct SlowReply: Sendable {
     enum Word: String {
         case stored = "STORED"
         case notFound = "NOT_FOUND"
+        /// `STORED` or `SERVER_ERROR`, of which only the first byte is known.
+        case storedOrError = "S?"
     }
 
     /// The time between bytes, which stays below MediaWiki's timeout of 0.5 s.
@@ -70,6 +72,7 @@ extension Forwarder {
             let isLost = open.pointee.watch.silence >= Outage.deleteWaitNanoseconds
             open.pointee.forEach { if $0.line >= 0 { writes.append(($0, isLost)) } }
         }
+        let doubtful = outages.hasBackups ? doubtfulWrites() : []
         if outages.hasBackups {
             writes += chosenWrites(held).map {
                 ($0, now.nanoseconds - $0.beganAt.nanoseconds >= Outage.deleteWaitNanoseconds)
@@ -77,13 +80,38 @@ extension Forwarder {
         }
         outages.hasSlowReplies = !writes.isEmpty
         for (request, isLost) in writes where request.failure == .error && outages.isEnabled {
+            let mayFail = doubtful.contains(Slot(request))
             let word: SlowReply.Word? =
-                request.verb == .set ? .stored : request.verb == .delete && isLost ? .notFound : nil
+                request.verb == .set
+                ? mayFail ? .storedOrError : .stored
+                : request.verb == .delete && isLost ? .notFound : nil
             guard let queue = replies.connections.find(request.connection),
                 queue.pointee.continueSlowReply(to: request, word: word, at: now)
             else { continue }
             replies.markDirty(queue)
         }
+    }
+
+    /// The place of a request's reply.
+    private struct Slot: Hashable {
+        let connection: ConnectionNumber
+        let number: Int
+
+        init(_ request: PendingRequest) {
+            (connection, number) = (request.connection, request.slot)
+        }
+    }
+
+    /// Returns the writes of chosen keys whose owner has fallen silent, and which may get an error.
+    private func doubtfulWrites() -> Set<Slot> {
+        var slots: Set<Slot> = []
+        for number in links.active {
+            guard let open = links[number]?.pointee.state.open,
+                open.pointee.watch.silence >= Outage.waitNanoseconds / 2
+            else { continue }
+            open.pointee.forEach { if $0.isChosen { slots.insert(Slot($0)) } }
+        }
+        return slots
     }
 
     /// Returns the writes of chosen keys that have long waited for an owner or its backup node.

@@ -28,7 +28,7 @@ extension StatusFacts {
             let dead = down.first { $0.state == "dead" }
             let advice =
                 dead.map {
-                    "Start \($0.name), or forget it if it is gone for good."
+                    "Start \($0.name). Only if it is gone for good, run:"
                 }
                 ?? "Other nodes take over a failed node's keys within three seconds."
             checks.append(
@@ -36,6 +36,13 @@ extension StatusFacts {
                     "\(present - down.count) of \(present) nodes are serving.",
                     "\(names). \(advice)",
                     run: dead.map { "forget \(Self.quoted($0.name))" }))
+        }
+        if let waiting = cluster?.problems.quarantined, !waiting.isEmpty {
+            checks.append(
+                .warning(
+                    "No keys are given to \(waiting.joined(separator: ", ")) for now.",
+                    "A node that was lost repeatedly is in quarantine for up to five minutes."
+                        + " Look for the cause in its log.", run: "events --kind member"))
         }
         if let cluster, cluster.leader == nil {
             let advice = "Unless a leader is elected, all nodes stop serving within two seconds."
@@ -57,8 +64,9 @@ extension StatusFacts {
 
     /// Says what the loss of one machine costs.
     var resilience: [StatusCheck] {
-        guard let cluster, present > 1
-        else { return [.ok("The loss of this machine loses the whole cache.")] }
+        guard let cluster, present > 1 else {
+            return [backups ?? .ok("The loss of this machine loses the whole cache.")]
+        }
         var checks = warn(
             of: .fullDisk, "The data directory's disk is full on",
             "Free some space, and restart the node.")
@@ -68,7 +76,7 @@ extension StatusFacts {
                     "The loss of one voter would stop the cluster.",
                     cluster.voters.voters < 3
                         ? "A cluster needs three nodes with a data directory to survive that."
-                        : "Start the voters that are down.", run: "members"))
+                        : "Start the nodes that are down: a majority of the voters must run."))
         }
         if cluster.isRebalancingPaused {
             checks.append(
@@ -77,16 +85,7 @@ extension StatusFacts {
                     run: "rebalance resume"))
         }
         let protection = cluster.problems.protection
-        if let protection, !protection.isComplete {
-            let isAlone = protection.owners.contains { $0.node == nil }
-            checks.append(
-                .warning(
-                    "Only \(Self.percent(protection.share)) of the backed-up keys are protected.",
-                    isAlone
-                        ? "Backups need a second node that owns keys."
-                        : "The others are moving or being copied. Stop no node until that is done.",
-                    run: isAlone ? "members" : "backup --wait"))
-        }
+        if let backups { checks.append(backups) }
         guard checks.isEmpty else { return checks }
         let share = Self.percent(shares.max() ?? 1)
         let kept = protection.map { " Backups protect \(BackupPattern.list($0.prefixes))." } ?? ""
@@ -96,6 +95,21 @@ extension StatusFacts {
         return [
             .ok("The loss of one machine costs the items that it owns, at most \(share).\(kept)")
         ]
+    }
+
+    /// The warning about backed-up keys that are not protected, if there are any.
+    private var backups: StatusCheck? {
+        guard let protection = cluster?.problems.protection, !protection.isComplete,
+            reasonNotReady == nil
+        else { return nil }
+        let share = Self.percent(min(protection.share, 0.99))
+        let finding = "Only \(share) of the backed-up keys are protected."
+        guard protection.owners.allSatisfy({ $0.node != nil }) else {
+            return .warning(finding, "Backups need a second node that owns keys.")
+        }
+        return .warning(
+            finding, "The others are moving or being copied. Stop no node until that is done.",
+            run: "backup --wait")
     }
 
     /// Says whether clients can read stale values.
@@ -152,7 +166,7 @@ extension StatusFacts {
         let used = nodes.compactMap(\.load).map {
             Double($0.liveBytes) / Double(max(1, $0.limitBytes))
         }
-        return [.ok("Items take at most \(Self.percent(used.max() ?? 0)) of a node's memory.")]
+        return [.ok("Items take \(Self.percent(used.max() ?? 0)) of the fullest node's memory.")]
     }
 
     /// Says whether all nodes run one release.

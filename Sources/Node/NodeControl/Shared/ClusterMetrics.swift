@@ -76,6 +76,8 @@ package struct Problems: Sendable {
     package var unprotectedKeys: (reason: String, cure: String)?
     /// The running members of an older release than the newest among them.
     package var outdated: [String] = []
+    /// The running members that own no keys because they were lost repeatedly.
+    package var quarantined: [String] = []
     /// The protection of the chosen keys; nil if the cluster backs up none.
     package var protection: Protection?
     /// The state from which ``protection`` was computed, which takes long in a large cluster.
@@ -133,6 +135,10 @@ extension ClusterMetrics {
             return OutageProtection(topology, control).warning.map { ($0, cure.name) }
         }
         problems.outdated = Self.outdated(among: swim.members + [swim.myself])
+        problems.quarantined = others.filter {
+            $0.status == .alive && instance.topology?.memberIndex(of: $0.id) == nil
+                && instance.remainingQuarantine(of: $0, at: control.now) > .zero
+        }.map(\.metadata.name).sorted()
         let basis = (index: instance.appliedIndex, down: down.map(\.name))
         if problems.protectionBasis.map({ $0 != basis }) ?? true {
             problems.protectionBasis = basis

@@ -16,6 +16,8 @@ struct BackupAnswer: ClusterAnswer {
     let warning: String?
     let owners: [Owner]
 
+    static let needsNode = "backups need a second node that owns keys"
+
     /// Returns a share as a percentage, rounded down so that only all of it is 100 %.
     static func percent(_ share: Double) -> String { "\(Int(share * 100 + 1e-9)) %" }
 
@@ -25,6 +27,7 @@ struct BackupAnswer: ClusterAnswer {
             ("backed up", printable(prefixes.joined(separator: " "))),
             ("protected", Self.percent(protectedShare)),
         ] + (warning.map { [("warning", printable($0))] } ?? [])
+            + (owners.contains { $0.backupNode == nil } ? [("note", Self.needsNode)] : [])
     }
 
     var rows: Table? {
@@ -119,7 +122,7 @@ public struct BackupSession {
     private static func lack(_ state: BackupAnswer) -> String {
         guard state.isMember else { return "this node has not joined the cluster yet" }
         return state.owners.contains { $0.backupNode == nil }
-            ? "backups need a second node that owns keys"
+            ? BackupAnswer.needsNode
             : "only \(BackupAnswer.percent(state.protectedShare)) of the keys are protected"
     }
 }
