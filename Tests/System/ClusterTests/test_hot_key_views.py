@@ -156,7 +156,7 @@ def test_a_silent_node_is_named_and_not_waited_for(timing: Timing) -> None:
         def is_in_table() -> bool:
             with silence():
                 table = run_kiln("hotkeys", "--server", node.name, timeout=seconds).stdout
-            return f"no answer from {quiet.name}" in table
+            return f"no answer from n{silent}" in table
 
         def is_in_top() -> bool:
             with silence():
