@@ -22,6 +22,13 @@ COUNTER_ROOM = 1_000_000
 HOT_KEYS, KEYS, COUNTERS = 2, 14, 2
 
 
+def answered(line: bytes) -> bytes:
+    """Returns the first line of a read's reply; a backed-up key without an owner gets an error instead."""
+    if line.startswith(b"SERVER_ERROR"):
+        raise ServerClosed(line)
+    return line
+
+
 class Client(threading.Thread):
     """One client after the other's connection: asks any node, judges nothing."""
 
@@ -141,9 +148,10 @@ class Client(threading.Thread):
     def get(self, connection: Connection, key: str) -> None:
         start = time.monotonic()
         if self.random.random() < 0.5:
-            value = connection.get(key.encode())
+            line = answered(connection.ask_line(b"get %b\r\n" % key.encode()))
+            value = None if line == b"END" else connection.read_exactly(int(line.split()[3]) + 7)[:-7]
         else:
-            line = connection.ask_line(b"mg %b v\r\n" % key.encode())
+            line = answered(connection.ask_line(b"mg %b v\r\n" % key.encode()))
             value = None if line == b"EN" else connection.read_exactly(int(line.split()[1]) + 2)[:-2]
         self.note(key, "get", "", start, time.monotonic(), short(value))
 
@@ -159,7 +167,7 @@ class Client(threading.Thread):
         start = time.monotonic()
         try:
             connection.send(b"set %b 0 0 %d noreply\r\n%b\r\nget %b\r\n" % (name, len(value), value, name))
-            head = connection.read_line()
+            head = answered(connection.read_line())
             found = None
             if head != b"END":
                 found = connection.read_exactly(int(head.split()[3]) + 7)[:-7]
@@ -178,7 +186,7 @@ class Client(threading.Thread):
     def swap(self, connection: Connection, key: str) -> None:
         """Replaces a value by the next one, if nobody else does."""
         start = time.monotonic()
-        head = connection.ask_line(b"gets %b\r\n" % key.encode())
+        head = answered(connection.ask_line(b"gets %b\r\n" % key.encode()))
         if head == b"END":
             return self.note(key, "get", "", start, time.monotonic(), MISS)
         words = head.split()
