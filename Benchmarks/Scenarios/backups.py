@@ -206,12 +206,12 @@ def main() -> None:
     version = subprocess.check_output([valkey.program("server"), "--version"], text=True).split("v=")[1].split()[0]
     blocks = [
         f"""Each cell is Kiln / Valkey {version}, both with default settings on three machines. Valkey has one replica
-        for each primary. {COUNTERS} clients increment a counter each, every {INCREMENT_SECONDS * 1e3:.0f} ms with a timeout
-        of {TIMEOUT_SECONDS:.0f} s, while one machine is away for {OUTAGE_SECONDS:.0f} s. Clients still reach a machine that
-        is cut off from the others.""",
+        for each primary. {COUNTERS} clients increment a counter each, every {INCREMENT_SECONDS * 1e3:.0f} ms with a
+        timeout of {TIMEOUT_SECONDS:.0f} s, while one machine is away for {OUTAGE_SECONDS:.0f} s. Clients still reach a
+        machine that is cut off from the others.""",
         show_table(["the machine is", "acknowledged increments lost", "longest time without an increment, s"], losses),
-        f"""A `set` of {len(VALUE)} bytes at its owner, and Valkey's `SET` with `WAIT 1`. CPU time is that of all servers,
-        with 32 clients; latency is for one client. Medians of {options.rounds} runs in turn.""",
+        f"""A `set` of {len(VALUE)} bytes at its owner, and Valkey's `SET` with `WAIT 1`. CPU time is that of all
+        servers, with 32 clients; latency is for one client. Medians of {options.rounds} runs in turn.""",
         show_table(["threads", "CPU time per write, µs", "latency, µs"], costs),
     ]
     write_page(options, "Backups next to Valkey's replicas", blocks, verdicts)
