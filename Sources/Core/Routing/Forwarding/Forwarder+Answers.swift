@@ -153,7 +153,9 @@ extension Forwarder {
                 return false
             }
 
-            let (epoch, failed) = (reason == .moved ? epoch : 0, isPassing ? nil : link)
+            // An owner that only lacks a table is not lost, and a new backup may be partial.
+            let isLost = !isPassing && reason != .behind
+            let (epoch, failed) = (reason == .moved ? epoch : 0, isLost ? link : nil)
             return request.failure.isOfChange
                 ? keepForRetry(request, text, epoch: epoch, failedOn: failed)
                 : repeatRead(request, text, epoch: epoch, failedOn: failed)
