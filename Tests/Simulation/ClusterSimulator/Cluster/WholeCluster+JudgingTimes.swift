@@ -6,6 +6,13 @@ import Primitives
 struct ItemEnd {
     var at: Int64
     var leaps: Int
+    /// The touches of a chosen key, each with the expiry that it replaced.
+    var touches: [(operation: ClusterOperation, former: Int64)] = []
+
+    /// The latest expiry that a backup node may have, since it may lack an unacknowledged touch.
+    var latest: Int64 {
+        touches.reversed().prefix { !$0.operation.isAcknowledged }.reduce(at) { max($0, $1.former) }
+    }
 }
 
 extension WholeCluster {
@@ -19,7 +26,7 @@ extension WholeCluster {
     ) throws(Finding) {
         let leaps = nodes.reduce(0) { $0 + $1.leaps }
         if let before, let end = ends[before.value], end.leaps == leaps,
-            loop.turnBegan > end.at + Self.slack
+            loop.turnBegan - Self.slack > end.latest
         {
             throw Finding(
                 "nothing outlives its time",
@@ -31,8 +38,11 @@ extension WholeCluster {
         if touches { world.coverage.add(.touches) }
         if operation.seconds > 0 {
             world.coverage.add(.timesToLive)
+            let former = ends[after.value]
             ends[after.value] = ItemEnd(
-                at: loop.turnBegan + Int64(operation.seconds) * 1_000_000_000, leaps: leaps)
+                at: loop.turnBegan + Int64(operation.seconds) * 1_000_000_000, leaps: leaps,
+                touches: touches && ledger.wasChosen[operation.key]
+                    ? (former?.touches ?? []) + [(operation, former?.at ?? .max)] : [])
         } else if touches {
             ends[after.value] = nil
         } else if operation.kind == .increment || operation.kind == .append, let before {
