@@ -61,7 +61,8 @@ public enum CacheNodeMain {
                 handover: inheritance?.record.cluster ?? [], logger)
         }
         Fallback.dropIndexes()
-        let shards = try ShardTable(configuration, in: memory, inheriting: inheritance?.record)
+        let shards = try ShardTable(
+            configuration, in: memory, canRestart: true, inheriting: inheritance?.record)
         if let inheritance { shards.inherit(inheritance.record.shards, at: clock.now) }
         let shared = try NodeShared(
             configuration: configuration, shards: shards, listeners: listeners, logger: logger,
@@ -101,7 +102,7 @@ public enum CacheNodeMain {
         // Prefault memory now, so that early requests don't wait for it and an idle node's memory
         // use stays constant.
         var preparedMemory: UInt = 0
-        shared.shards.pool.prepareMemory(&preparedMemory)
+        shared.shards.prepareMemory(&preparedMemory)
         if inheritance == nil { try writePorts(configuration, listeners, sockets, pages) }
         announce(shared, pages: pages)
         manager?.notify("READY=1")
@@ -111,7 +112,8 @@ public enum CacheNodeMain {
         let second = watchForSecondSignal(isFirst: shared.stopIsAsked.load(ordering: .relaxed))
         if let control {
             // The node keeps serving its clients until other nodes have taken over its keys.
-            shared.cluster?.leave(shared)
+            var extended = shared.clock.now
+            shared.cluster?.leave(shared) { shared.extendStop(manager, last: &extended) }
             shared.cluster?.saveOwedDeletes(logger)
             pthread_join(control, nil)
         }
@@ -254,7 +256,6 @@ public enum CacheNodeMain {
     ) {
         let (shared, manager) = (restart.shared, restart.manager)
         var set = stopSignals()
-        var hugePages = Array(repeating: 0, count: shared.shards.count)
         var second = shared.uptimeSeconds(at: shared.clock.now)
         while true {
             var origin = siginfo_t()
@@ -263,12 +264,11 @@ public enum CacheNodeMain {
             if number < 0 {
                 shared.restart.observers.answer({ shared.restartStatus }, at: shared.clock.now)
                 if let route = shared.restart.takeRequest() { restart.run(by: route) }
-                shared.shards.pool.prepareMemory(&preparedMemory)
+                shared.shards.prepareMemory(&preparedMemory)
                 shared.regions?.prepare(shared.inboxes)
                 let uptime = shared.uptimeSeconds(at: shared.clock.now)
                 guard uptime != second else { continue }
                 second = uptime
-                shared.shards.collapseIndexes(&hugePages)
                 process.release()
                 manager?.pingWatchdog(
                     shared.counters.map { Int64(bitPattern: $0[.lastTurn]) },

@@ -120,11 +120,8 @@ public final class HostedNode: Sendable {
     /// Prefaults memory in the background, so that event loops do not stall on page faults.
     private static func prepareMemory(_ shared: NodeShared) {
         var prepared: UInt = 0
-        var hugePages = Array(repeating: 0, count: shared.shards.count)
-        for turn in 1... {
-            if shared.isStopping.load(ordering: .relaxed) { return }
-            shared.shards.pool.prepareMemory(&prepared)
-            if turn % 10 == 0 { shared.shards.collapseIndexes(&hugePages) }
+        while !shared.isStopping.load(ordering: .relaxed) {
+            shared.shards.prepareMemory(&prepared)
             usleep(UInt32(shared.reviewRest()) * 1_000)
         }
     }

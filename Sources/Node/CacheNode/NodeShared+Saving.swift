@@ -30,6 +30,13 @@ extension NodeShared {
         isLeaving.store(true, ordering: .relaxed)
     }
 
+    /// Asks the service manager for a whole stop's time again, once a second during the drain.
+    func extendStop(_ manager: ServiceManager?, last: inout Instant) {
+        guard case let now = clock.now, now >= last.advanced(by: .seconds(1)) else { return }
+        last = now
+        manager?.extendTimeout(seconds: configuration.stopSeconds)
+    }
+
     /// Leaves the items to the next process, in the memory file and in the `--save-to` file.
     ///
     /// All threads that use shards must have ended. This joins `reader`, the thread from

@@ -107,7 +107,7 @@ struct ShardTable: Sendable {
 
     /// Creates the shards in process memory, or in `file` with any items of the previous process.
     init(
-        _ configuration: NodeConfiguration, in file: MemoryFile? = nil,
+        _ configuration: NodeConfiguration, in file: MemoryFile? = nil, canRestart: Bool = false,
         inheriting record: HandoverRecord? = nil
     ) throws(NodeError) {
         let shape = MemoryShape(configuration.memory)
@@ -145,7 +145,9 @@ struct ShardTable: Sendable {
         let probes = UnsafeMutablePointer<IndexProbe>.allocate(capacity: shards)
         let inherited = InheritedIndexes.take(from: record, for: remains, shape)
         (wereIndexesLost, plan) = (inherited == nil, shape.plan(for: configuration.memory))
-        let indexes = try IndexRanges(segments, infos, shape, inheriting: inherited)
+        let indexes = try IndexRanges(
+            segments, infos, shape, isInFile: canRestart, inheriting: inherited)
+        pool.charge(shards * indexes.leadBytes)
         memories = indexes.memories
         self.indexes = indexes
         // All shards share one budget for copies, because a large hot value may exceed a per-shard
@@ -240,25 +242,12 @@ struct ShardTable: Sendable {
         return true
     }
 
-    /// Converts each fully used 2 MiB part of the hash indexes to a huge page.
+    /// Creates the pages that items and indexes will need next, so that no loop waits for them.
     ///
-    /// Requesting huge pages up front would spend 2 MiB on an index that needs only a few pages.
-    ///
-    /// - Parameter done: The number of huge pages created so far for each shard.
-    func collapseIndexes(_ done: inout [Int]) {
-        // Retry the allocation for any index that failed to grow for lack of memory.
-        indexes.makeRoom()
-        for shard in 0..<count {
-            let full = memories[shard].indexBytesInUse / AddressRange.hugePageBytes
-            done[shard] = min(done[shard], full)
-            while done[shard] < full {
-                let start = memories[shard].index + UInt(done[shard] * AddressRange.hugePageBytes)
-                // If no huge page is available, the small pages stay in use.
-                _ = kiln_collapse(
-                    UnsafeMutableRawPointer(bitPattern: start), UInt(AddressRange.hugePageBytes))
-                done[shard] += 1
-            }
-        }
+    /// - Parameter done: The end address of the segments' memory that is prepared so far.
+    func prepareMemory(_ done: inout UInt) {
+        pool.prepareMemory(&done)
+        indexes.makeHugePages()
     }
 
     var count: Int { access.count }

@@ -41,8 +41,10 @@ package struct AddressRange: Sendable {
         try self.init(bytes)
         let flags = MAP_SHARED | MAP_FIXED | MAP_NORESERVE
         let place = UnsafeMutableRawPointer(bitPattern: start)
+        if UnnamedFile.mustAllocate { self.file = (file, offset) }
+        // A core dump would allocate every page of the sparse file.
         guard mmap(place, byteCount, PROT_NONE, flags, file, off_t(offset)) != MAP_FAILED,
-            makeUsable(usable)
+            madvise(place, byteCount, MADV_DONTDUMP) == 0, makeUsable(usable)
         else {
             let code = errno
             release()
@@ -95,6 +97,16 @@ package struct AddressRange: Sendable {
             return true
         }
         return false
+    }
+
+    /// Makes the usable 2 MiB at `address` one huge page, and returns false if that fails.
+    ///
+    /// This takes half a millisecond if they are untouched. Otherwise it copies them, and every
+    /// thread that uses them waits.
+    package static func makeHugePage(at address: UInt) -> Bool {
+        let start = UnsafeMutableRawPointer(bitPattern: address)
+        // The kernel converts only a range that has a page.
+        return kiln_populate(start, 1) == 0 && kiln_collapse(start, UInt(hugePageBytes)) == 0
     }
 
     /// Returns the pages after the first `bytes` to the system; they stay usable and read as zero.

@@ -26,15 +26,17 @@ package final class IndexRanges: Sendable {
         var overflow: AddressRange
         let geometry: AddressRange
         let memory: StoreMemory
+        /// The number of 2 MiB parts at the start of the index that need no conversion.
+        var hugePages = 0
 
         /// Reserves `most` bytes for the index, and as many for its overflow buckets.
         init(
             _ segments: AddressRange, _ infos: AddressRange, most: Int, shard: Int,
-            _ inherited: InheritedIndexes?
+            usedBytes: Int, in file: Int32?
         ) throws(NodeError) {
-            let first = max(IndexRanges.stepBytes, inherited?.snapshots[shard].usedBytes ?? 0)
+            let first = max(IndexRanges.stepBytes, usedBytes)
             let (most, stride) = (max(first, most), IndexRanges.stride(most))
-            if let file = inherited?.file {
+            if let file {
                 let offset = 2 * shard * stride
                 index = try AddressRange(most, usable: first, of: file, at: offset)
                 overflow = try AddressRange(most, usable: first, of: file, at: offset + stride)
@@ -54,9 +56,6 @@ package final class IndexRanges: Sendable {
         var pairs: [Pair]
         /// The size limit that applies separately to each index and to its overflow buckets.
         var limitBytes: Int
-        /// The file that holds the ranges, or that they are moving into.
-        var file: Int32?
-        var isInFile: Bool
     }
 
     /// The minimum number of bytes committed at a time.
@@ -66,25 +65,42 @@ package final class IndexRanges: Sendable {
     /// Free space is checked each time the index has grown by 64 KiB.
     private static let leastRoomBytes = stepBytes / 2
 
+    /// The least memory of a shard whose index gets its huge pages ahead of use.
+    private static let largeShardBytes = 256 << 20
+
     /// The memory of each shard.
     package let memories: [StoreMemory]
+    /// The file that holds all indexes; nil if they are in process memory.
+    package let file: Int32?
+    /// The distance by which an index's huge pages are created ahead of its end.
+    ///
+    /// Converting pages that are in use stalls the loops for milliseconds. A small node accepts
+    /// that for its few pages, because the memory ahead would be missing from its cache.
+    package let leadBytes: Int
     private let state: Mutex<State>
 
     /// Reserves address space for the indexes of all shards that share `segments`.
     package init(
         _ segments: AddressRange, _ infos: AddressRange, _ shape: MemoryShape,
-        inheriting inherited: InheritedIndexes? = nil
+        isInFile: Bool, inheriting inherited: InheritedIndexes? = nil
     ) throws(NodeError) {
         let most = shape.mostIndexBytes
+        let fileBytes = 2 * shape.shards * Self.stride(most)
+        let file =
+            inherited?.file
+            ?? (isInFile ? UnnamedFile.create("kiln-indexes", bytes: fileBytes) : -1)
+        self.file = file >= 0 ? file : nil
+        let isLarge = shape.limitBytes / shape.shards >= Self.largeShardBytes
+        leadBytes = isLarge ? AddressRange.hugePageBytes + Self.leastRoomBytes : 0
         var pairs: [Pair] = []
         for shard in 0..<shape.shards {
-            pairs.append(try Pair(segments, infos, most: most, shard: shard, inherited))
+            let used = inherited?.snapshots[shard].usedBytes ?? 0
+            pairs.append(
+                try Pair(segments, infos, most: most, shard: shard, usedBytes: used, in: self.file))
         }
         memories = pairs.map(\.memory)
         let limit = shape.indexBytes(for: shape.limitBytes)
-        state = Mutex(
-            State(
-                pairs: pairs, limitBytes: limit, file: inherited?.file, isInFile: inherited != nil))
+        state = Mutex(State(pairs: pairs, limitBytes: limit))
     }
 
     /// Returns the distance between two ranges in their file, which suits huge pages.
@@ -92,30 +108,23 @@ package final class IndexRanges: Sendable {
         (mostBytes + AddressRange.hugePageBytes - 1) & ~(AddressRange.hugePageBytes - 1)
     }
 
-    /// The file that holds all indexes; nil while any of them is in process memory.
-    package var wholeFile: Int32? { state.withLock { $0.isInFile ? $0.file : nil } }
-
-    /// Moves the indexes into a file without a name, and returns 0 or an `errno`.
-    package func moveToFile(_ pause: some ShardPause) -> Int32 {
-        guard wholeFile == nil else { return 0 }
-        func ranges() -> [AddressRange] {
-            state.withLock { $0.pairs.flatMap { [$0.index, $0.overflow] } }
+    /// Converts each 2 MiB part of the indexes that is fully used, or soon used, to a huge page.
+    package func makeHugePages() {
+        // Retry the allocation for any index that failed to grow for lack of memory.
+        makeRoom()
+        let size = AddressRange.hugePageBytes
+        for (shard, memory) in memories.enumerated() {
+            let (done, end) = state.withLock { state in
+                let pair = state.pairs[shard]
+                let end = min(memory.indexBytesInUse + leadBytes, pair.index.usableBytes) / size
+                state.pairs[shard].hugePages = max(pair.hugePages, end)
+                return (min(pair.hugePages, end), end)
+            }
+            // If no huge page is available, the small pages stay in use.
+            for page in done..<end {
+                _ = AddressRange.makeHugePage(at: memory.index + UInt(page * size))
+            }
         }
-        let all = ranges()
-        let stride = Self.stride(all[0].byteCount)
-        let file =
-            state.withLock { $0.file }
-            ?? MemoryMove.createFile("kiln-indexes", bytes: all.count * stride)
-        guard file >= 0 else { return errno }
-        state.withLock { $0.file = file }
-        for (number, range) in all.enumerated() {
-            let code = MemoryMove(file: file).move(
-                range.start, count: range.byteCount, to: number * stride, pause
-            ) { ranges()[number].usableBytes }
-            guard code == 0 else { return code }
-        }
-        state.withLock { $0.isInFile = true }
-        return 0
     }
 
     /// Unmaps all ranges.
@@ -137,28 +146,33 @@ package final class IndexRanges: Sendable {
     package func makeRoom() {
         state.withLock { state in
             for shard in state.pairs.indices {
-                Self.makeRoom(for: &state.pairs[shard], state.limitBytes)
+                makeRoom(for: &state.pairs[shard], state.limitBytes)
             }
         }
     }
 
     /// Commits more memory for one shard's index after it has grown.
     package func makeRoom(for shard: Int) {
-        state.withLock { Self.makeRoom(for: &$0.pairs[shard], $0.limitBytes) }
+        state.withLock { makeRoom(for: &$0.pairs[shard], $0.limitBytes) }
     }
 
     /// Releases the pages that a shard's index no longer uses; the caller must hold the shard.
     package func trim(_ shard: Int) {
-        let pair = state.withLock { $0.pairs[shard] }
-        pair.index.releasePages(after: pair.memory.indexBytesInUse)
+        let kept = memories[shard].indexBytesInUse + leadBytes
+        let pair = state.withLock { state in
+            let pages = min(state.pairs[shard].hugePages, kept / AddressRange.hugePageBytes)
+            state.pairs[shard].hugePages = pages
+            return state.pairs[shard]
+        }
+        pair.index.releasePages(after: kept)
         pair.overflow.releasePages(after: pair.memory.overflowBytesInUse)
     }
 
-    private static func makeRoom(for pair: inout Pair, _ limit: Int) {
+    private func makeRoom(for pair: inout Pair, _ limit: Int) {
         let limit = min(limit, pair.index.byteCount)
-        let used = pair.memory.indexBytesInUse
-        guard pair.index.usableBytes < min(limit, used + leastRoomBytes) else { return }
-        let wanted = min(limit, used + max(stepBytes, used / 8))
+        let used = pair.memory.indexBytesInUse + leadBytes
+        guard pair.index.usableBytes < min(limit, used + Self.leastRoomBytes) else { return }
+        let wanted = min(limit, used + max(Self.stepBytes, used / 8))
         // An index that can't grow any further uses overflow buckets instead.
         guard pair.index.makeUsable(wanted),
             pair.overflow.makeUsable(wanted)

@@ -16,33 +16,6 @@ package enum InheritedMemory {
 }
 
 extension MemoryFile {
-    /// The file that holds all of the memory; nil while any of it is process memory.
-    package var wholeFile: Int32? {
-        descriptor ?? (isMoved.load(ordering: .relaxed) ? movedFile.load(ordering: .relaxed) : nil)
-    }
-
-    /// Moves process memory into a file without a name, and returns 0 or an `errno`.
-    ///
-    /// After a failure the memory stays usable, and the move may be repeated.
-    package func moveToFile(_ pause: some ShardPause) -> Int32 {
-        guard wholeFile == nil else { return 0 }
-        if movedFile.load(ordering: .relaxed) < 0 {
-            let file = MemoryMove.createFile("kiln-memory", bytes: shape.byteCount)
-            guard file >= 0 else { return errno }
-            movedFile.store(file, ordering: .relaxed)
-        }
-        let move = MemoryMove(file: movedFile.load(ordering: .relaxed))
-        var code = move.move(range.start, count: shape.segments, to: 0, pause) {
-            shape.infos + shape.geometry.infoBytes(slotEnd: header.slotEnd)
-        }
-        guard code == 0 else { return code }
-        code = move.move(segments.start, count: segments.byteCount, to: shape.segments, pause) {
-            header.slotEnd * shape.geometry.slotBytes
-        }
-        isMoved.store(code == 0, ordering: .relaxed)
-        return code
-    }
-
     /// Writes the items to a new file without a name, in the form of `--save-to`.
     ///
     /// Each segment's memory is freed once it is written, so this memory is unusable afterwards.
@@ -54,7 +27,7 @@ extension MemoryFile {
         let bytes = segments.reduce(head.count + SavedFile.pageBytes) {
             $0 + $1.segment.usedBytes + SavedFile.entryBytes
         }
-        let file = MemoryMove.createFile("kiln-items", bytes: bytes)
+        let file = UnnamedFile.create("kiln-items", bytes: bytes)
         let code = errno
         defer { header.retire() }
         do throws(SavedFile.Problem) {

@@ -9,10 +9,11 @@ internal import Synchronization
 
 /// The segment memory of a node that keeps its items across restarts.
 ///
-/// It is either a mapped file, locked against other nodes, or process memory, which can be saved to
-/// disk or moved into a file for a restart in place. The file is sparse and as long as the
-/// segments' address range. Space is allocated before it is written, because writing to a hole on
-/// a full file system raises SIGBUS.
+/// It is a mapped file: one that is locked against other nodes, or one without a name that only a
+/// restart in place passes on. Where the system allows no such file, it is process memory, which
+/// can still be saved to disk. The file is sparse and as long as the segments' address range. Space
+/// is allocated before it is written, because writing to a hole on a full file system raises
+/// SIGBUS.
 package final class MemoryFile: Sendable {
     /// The reason why the file can't be used, in which case the cache uses ordinary memory.
     private enum Problem: Error {
@@ -39,10 +40,7 @@ package final class MemoryFile: Sendable {
     package let clock: NodeClock
     let shape: LastingShape
     /// The open file; nil for process memory.
-    let descriptor: Int32?
-    /// The file that process memory is moving into, or -1; and whether all of it has moved.
-    let movedFile = Atomic<Int32>(-1)
-    let isMoved = Atomic(false)
+    package let descriptor: Int32?
     let range: AddressRange
     private let savedItems: SavedItems?
     /// The lock of the `--save-to` file; nil if items are not saved.
@@ -52,9 +50,6 @@ package final class MemoryFile: Sendable {
 
     /// The items that the previous process saved to disk, if they are to be loaded.
     package var saved: SavedItems? { isWarm ? savedItems : nil }
-
-    /// True if the memory is a mapped file, which starts out without huge pages.
-    var hasSmallPages: Bool { wholeFile != nil }
 
     /// The header at the start of the memory.
     package var header: LastingHeader { LastingHeader(at: range.start) }
@@ -89,7 +84,7 @@ package final class MemoryFile: Sendable {
 
     /// Opens the memory file, or reserves process memory if items are only saved to disk.
     ///
-    /// With `canRestart`, process memory is always reserved here, so that it can be passed on.
+    /// With `canRestart`, a file without a name is used instead of process memory.
     ///
     /// - Returns: nil if items will not survive a restart; this is logged if it is unintended.
     /// - Throws: ``NodeError`` if another node uses the memory file or the `--save-to` path.
@@ -122,9 +117,20 @@ package final class MemoryFile: Sendable {
         }
         guard settings.saveFile != nil || canRestart else { return nil }
         let path = settings.saveFile ?? processMemoryName
+        let unnamed = canRestart ? createUnnamed(settings, logger) : nil
         do throws(Problem) {
-            return try MemoryFile(path, nil, settings, lock, inherited, logger)
+            return try MemoryFile(path, unnamed, settings, lock, inherited, logger)
         } catch { throw .cannotReserveMemory(bytes: settings.limitBytes) }
+    }
+
+    /// Creates an empty file that may grow to the memory's length; nil after a warning.
+    private static func createUnnamed(_ settings: MemorySettings, _ logger: Logger) -> Int32? {
+        let file = UnnamedFile.create("kiln-memory", bytes: MemoryShape(settings).lasting.byteCount)
+        if file >= 0, ftruncate(file, 0) == 0 { return file }
+        let reason = Problem.system("a file in memory can't be created", code: errno).reason
+        logger.warning("`kiln restart` is not possible: \(reason)")
+        if file >= 0 { close(file) }
+        return nil
     }
 
     /// The name in log lines of memory that has no path.
@@ -397,8 +403,6 @@ package final class MemoryFile: Sendable {
         } else {
             let start = range.start + UInt(shape.segments + offset)
             madvise(UnsafeMutableRawPointer(bitPattern: start), count, MADV_DONTNEED)
-            let moved = movedFile.load(ordering: .relaxed)
-            if moved >= 0 { _ = kiln_remove(moved, shape.segments + offset, count) }
         }
     }
 

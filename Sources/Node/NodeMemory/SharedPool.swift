@@ -14,9 +14,7 @@ package final class SharedPool: Sendable {
         var pool: SegmentPool
         var segments: AddressRange
         var infos: AddressRange
-        /// The parts of the file that the pool has already tried to convert to huge pages.
-        var collapsed: Set<Int> = []
-        /// The next candidate for conversion to a huge page.
+        /// The first 2 MiB part of the file that has not been checked for a huge page since its use.
         var nextPage = 0
         /// The bytes at the start of the range in which the kernel may not create huge pages.
         var protectedBytes = 0
@@ -113,11 +111,13 @@ package final class SharedPool: Sendable {
                 }
                 giveBackDropped(&state)
                 let pages = state.pool.lastBacked
-                if pages.isEmpty || state.makeUsable(pages.upperBound) && hasRoom(pages) {
+                let isUsable = !pages.isEmpty && state.makeUsable(pages.upperBound)
+                if isUsable, pages.upperBound > used.upperBound { makeHugePages(pages, &state) }
+                if pages.isEmpty || isUsable && hasRoom(pages) {
                     let taken = Int(first)..<Int(first) + count
                     return (first, pages.clamped(to: used).clamped(to: taken))
                 }
-                let isInFile = file?.hasSmallPages == true
+                let isInFile = file?.descriptor != nil
                 state.pool.releaseUnbacked(first, count: count, shard: shard, isInFile: isInFile)
                 giveBackDropped(&state)
                 guard isInFile else { return nil }
@@ -152,7 +152,7 @@ package final class SharedPool: Sendable {
     /// Updates the pool's capacity from the file system's free space, which other programs also
     /// use.
     private func updateCapacity() {
-        guard let file, file.hasSmallPages else { return }
+        guard let file, file.descriptor != nil else { return }
         let capacity = file.capacityBytes
         let (change, limit) = state.withLock { state in
             // A failed allocation may have lowered the capacity since the last update.
@@ -243,7 +243,7 @@ package final class SharedPool: Sendable {
     package func prepareMemory(_ done: inout UInt) {
         file?.recordLastUse()
         updateCapacity()
-        defer { for _ in 0..<Self.pagesAtOnce { collapseNext() } }
+        defer { collapseUsedPages() }
         let size = UInt(AddressRange.hugePageBytes)
         let (start, end) = state.withLock { state in
             let most = state.lead.update(usedBytes: state.pool.usedEnd * slotBytes)
@@ -265,47 +265,68 @@ package final class SharedPool: Sendable {
         guard start < end else { return }
         // One page per call, so that other threads can change the memory map in between.
         for page in stride(from: start, to: end, by: Int(size)) {
+            if makeHugePage(at: page) { continue }
             _ = kiln_populate(UnsafeMutableRawPointer(bitPattern: page), size)
         }
         done = end
     }
 
-    /// The number of huge pages created per tenth of a second; each takes a millisecond or more.
-    private static let pagesAtOnce = 4
-    /// The number of candidates examined in one search for a huge page to create.
-    private static let pagesPerSearch = 512
+    // MARK: Huge pages
+
+    /// The time that ``collapseUsedPages()`` may take in each tenth of a second.
+    private static let collapsingTime: Duration = .milliseconds(4)
     /// The number of consecutive failures after which the pool stops trying to create huge pages.
     ///
     /// The kernel is then assumed to lack huge pages or to be older than Linux 6.1.
     private static let mostRefusals = 16
 
-    /// Collapses the next fully used part of the file into a huge page.
+    /// Returns true if the pool must ask for each huge page; process memory gets them unasked.
     ///
-    /// A file has small pages unless its file system is configured otherwise, so each random access
-    /// costs a TLB miss. Parts with holes are skipped, because collapsing would fill the holes.
-    private func collapseNext() {
-        guard file?.hasSmallPages == true else { return }
-        let size = AddressRange.hugePageBytes
-        let count = max(1, size / slotBytes)
-        let page = state.withLock { state -> Int? in
-            guard state.refusals < Self.mostRefusals else { return nil }
-            let end = state.pool.usedEnd / count
-            for _ in 0..<min(end, Self.pagesPerSearch) {
-                let page = state.nextPage < end ? state.nextPage : 0
-                state.nextPage = page + 1
-                guard !state.collapsed.contains(page), state.pool.isBacked(hugePage: page) else {
-                    continue
-                }
-                state.collapsed.insert(page)
-                return page
-            }
-            return nil
-        }
-        guard let page else { return }
-        let start = UnsafeMutableRawPointer(bitPattern: segments + UInt(page * size))
-        let isDone = kiln_collapse(start, UInt(size)) == 0
-        state.withLock { $0.refusals = isDone ? 0 : $0.refusals + 1 }
+    /// Without them each random access costs a TLB miss, and filling the cache takes four times as
+    /// long.
+    private func asksForHugePages(_ state: State) -> Bool {
+        file?.descriptor != nil && state.refusals < Self.mostRefusals
     }
+
+    /// Creates the huge pages that begin in slots which are used for the first time.
+    ///
+    /// They already exist, unless clients have outrun ``prepareMemory(_:)``.
+    private func makeHugePages(_ slots: Range<Int>, _ state: inout State) {
+        let size = UInt(AddressRange.hugePageBytes)
+        let first = (address(of: slots.lowerBound) + size - 1) & ~(size - 1)
+        for page in stride(from: first, to: address(of: slots.upperBound), by: Int(size))
+        where asksForHugePages(state) {
+            state.refusals = AddressRange.makeHugePage(at: page) ? 0 : state.refusals + 1
+        }
+    }
+
+    /// Creates a huge page without holding the lock, and returns false if there is none.
+    private func makeHugePage(at address: UInt) -> Bool {
+        guard state.withLock({ asksForHugePages($0) }) else { return false }
+        let isDone = AddressRange.makeHugePage(at: address)
+        state.withLock { $0.refusals = isDone ? 0 : $0.refusals + 1 }
+        return isDone
+    }
+
+    /// Converts the next fully used parts of the file, such as those of a previous process.
+    ///
+    /// Parts with holes are skipped, because a huge page would fill the holes.
+    private func collapseUsedPages() {
+        let (size, end) = (AddressRange.hugePageBytes, ContinuousClock.now + Self.collapsingTime)
+        while ContinuousClock.now < end {
+            let next = state.withLock { state -> (page: Int, isWhole: Bool)? in
+                guard asksForHugePages(state),
+                    state.nextPage < state.pool.usedEnd * slotBytes / size
+                else { return nil }
+                defer { state.nextPage += 1 }
+                return (state.nextPage, state.pool.isBacked(hugePage: state.nextPage))
+            }
+            guard let next else { return }
+            if next.isWhole { _ = makeHugePage(at: segments + UInt(next.page * size)) }
+        }
+    }
+
+    // MARK: Returning pages
 
     /// Runs `body` under the lock, and then returns surplus pages to the system.
     ///
@@ -322,10 +343,6 @@ package final class SharedPool: Sendable {
         guard state.pool.hasDropped else { return }
         keepHolesEmpty(&state)
         for slots in state.pool.takeDropped() {
-            let count = max(1, AddressRange.hugePageBytes / slotBytes)
-            for page in slots.lowerBound / count...(slots.upperBound - 1) / count {
-                state.collapsed.remove(page)
-            }
             giveBack(address(of: slots.lowerBound), slots.count * slotBytes)
         }
     }
@@ -335,7 +352,7 @@ package final class SharedPool: Sendable {
     /// The huge pages that exist there stay.
     private func keepHolesEmpty(_ state: inout State) {
         let bytes = (state.pool.usedEnd * slotBytes) & ~(AddressRange.hugePageBytes - 1)
-        guard file?.hasSmallPages != true, bytes > state.protectedBytes else { return }
+        guard file?.descriptor == nil, bytes > state.protectedBytes else { return }
         madvise(UnsafeMutableRawPointer(bitPattern: segments), bytes, MADV_NOHUGEPAGE)
         state.protectedBytes = bytes
     }

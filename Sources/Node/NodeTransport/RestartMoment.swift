@@ -4,8 +4,6 @@ internal import Glibc
 /// A step of a restart in place.
 package enum RestartMoment: String {
     case checked = "restart-checked"
-    /// Some of the memory has moved into a file.
-    case moving = "restart-moving"
     /// The cluster knows of the restart, and the node still serves.
     case prepared = "restart-prepared"
     case clientsHeld = "restart-clients-held"

@@ -13,7 +13,7 @@ internal import Synchronization
 ///
 /// The main thread takes no signal in the meantime, so a pending one reaches the heir.
 struct NodeRestart {
-    /// The time that the service manager is asked to allow, mostly for moving a large cache.
+    /// The time that the service manager is asked to allow, mostly for converting a large cache.
     private static let longestSeconds = 900
 
     let shared: NodeShared
@@ -64,7 +64,10 @@ struct NodeRestart {
         RestartMoment.checked.reach()
         shared.restart.status.withLock { $0.state = .preparing }
         try finishLoading()
-        if heir.plan == shared.shards.plan { try moveMemory() }
+        guard shared.shards.file?.descriptor != nil else {
+            throw RestartFailure(
+                "the items are not in a file, because of a limit such as ulimit -f")
+        }
         guard program.identity == identity else {
             throw RestartFailure("\(program.path) was replaced after its check: try again")
         }
@@ -98,12 +101,6 @@ struct NodeRestart {
         }
         shared.shards.file?.saved?.stopReading()
         if let reader = reader.take() { pthread_join(reader, nil) }
-    }
-
-    /// Moves the items and the indexes into files, in pauses of a few milliseconds.
-    private func moveMemory() throws(RestartFailure) {
-        let code = shared.shards.moveToFiles(self)
-        guard code == 0 else { throw RestartFailure("cannot move the items to a file", code: code) }
     }
 
     // MARK: The pause
@@ -168,19 +165,6 @@ struct NodeRestart {
         _ = fcntl(file.descriptor, F_SETFD, FD_CLOEXEC)
         let failure = RestartFailure("cannot run \(program.path)", code: code)
         return Fallback.run(record, because: failure.reason) ?? code
-    }
-}
-
-extension NodeRestart: ShardPause {
-    func run(_ step: () -> Int32) -> Int32 {
-        let start = shared.clock.now
-        let code = LoopPause.run(shared, step) ?? ETIMEDOUT
-        RestartMoment.moving.reach()
-        tend()
-        // Leave the loops at least half of the time.
-        let pause = (shared.clock.now.nanoseconds - start.nanoseconds) / 1_000
-        usleep(useconds_t(min(pause, 100_000)))
-        return code
     }
 }
 

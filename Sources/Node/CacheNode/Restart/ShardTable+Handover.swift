@@ -7,12 +7,6 @@ internal import Primitives
 internal import Storage
 
 extension ShardTable {
-    /// Moves the items and the indexes into files that survive `exec`; returns 0 or an `errno`.
-    func moveToFiles(_ pause: some ShardPause) -> Int32 {
-        let code = file?.moveToFile(pause) ?? EINVAL
-        return code == 0 ? indexes.moveToFile(pause) : code
-    }
-
     /// Adds the shards to the record for the heir; no other thread may use them any more.
     func handOver(to record: inout HandoverRecord, keepsMemory: Bool, at now: Instant) {
         record.shards = (0..<count).map { number in
@@ -24,7 +18,7 @@ extension ShardTable {
         }
         guard keepsMemory else { return }
         file?.recordLastUse()
-        (record.items, record.memory, record.indexes) = (.kept, file?.wholeFile, indexes.wholeFile)
+        (record.items, record.memory, record.indexes) = (.kept, file?.descriptor, indexes.file)
     }
 
     /// Takes over the previous process's fences and fill leases, before any loop runs.
