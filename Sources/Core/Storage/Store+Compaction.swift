@@ -13,6 +13,8 @@ struct Compaction {
     var offset = 0
     /// The value of the store's `usedBytes` at which the next compaction step runs.
     var nextStep = 0
+    /// The segment at which the search of a large store continues; 0 for the first.
+    var searchSlot: UInt32 = 0
 }
 
 extension Store {
@@ -132,8 +134,32 @@ extension Store {
         return max(1, offset - start)
     }
 
+    /// The maximum number of segments that one search inspects, in about 50 µs.
+    private static let searchLimit = 512
+
+    /// Returns one of the next segments that has more dead bytes than `least` and the average.
+    private mutating func sampleDead(above least: Int) -> UInt32? {
+        let average = deadBytes / (usedBytes / configuration.segmentBytes + 1)
+        var (best, most) = (UInt32?.none, max(least, average * 7 / 8))
+        var slot = compaction.searchSlot != 0 ? compaction.searchSlot : queues.segment(after: 0)
+        for _ in 0..<Self.searchLimit where slot != 0 {
+            let known = info(slot).pointee
+            let dead = known.isRun ? 0 : Int(known.usedBytes) - known.liveBytes
+            if dead > most && known.pins == 0 { (most, best) = (dead, slot) }
+            slot = queues.segment(after: known.isRun ? queues.ends[known.queue].tail : slot)
+        }
+        // Dead bytes gather in segments of a similar age, so stay while there are some here.
+        if best == nil { compaction.searchSlot = slot }
+        return best
+    }
+
     /// Returns the unpinned segment with the most dead bytes, if it has more than `least`.
-    private func mostDead(above least: Int) -> UInt32? {
+    ///
+    /// A large store searches only part of its segments, so that no write waits for all of them.
+    private mutating func mostDead(above least: Int) -> UInt32? {
+        if heldBytes > Self.searchLimit * configuration.segmentBytes {
+            return sampleDead(above: least)
+        }
         var (best, most) = (UInt32?.none, least)
         queues.forEachHead { head in
             var slot = info(head).pointee.isRun ? 0 : head

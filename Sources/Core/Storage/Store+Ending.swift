@@ -4,7 +4,7 @@ public import Primitives
 extension Store {
     /// Does a bounded amount of housekeeping.
     ///
-    /// One call frees a fully expired or flushed segment, removes some items under flushed
+    /// One call frees part of an expired or flushed segment, removes some items under flushed
     /// prefixes, shrinks the index, or returns memory to an overcommitted pool. A sweep inspects a
     /// few segments per call, to find expired ones that are queued behind a longer-lived segment.
     ///
@@ -14,7 +14,11 @@ extension Store {
         noteSnapshotReads(at: now)
         if stepReopening(at: now) { return true }
         sealEnded(at: now)
-        if freeEndedSegment(at: now) || sweep(at: now) || clearSampled(at: now) { return true }
+        if let slot = endedHead(at: now) ?? sweep(at: now) {
+            freeEnded(slot, bytes: Self.endingBytes)
+            return true
+        }
+        if clearSampled(at: now) { return true }
         // Do not sweep while loading, because flushed items may still arrive from disk.
         let isSweeping = reopening == nil && sweepFlushed(at: now)
         let isOvercommitted = source.isOvercommitted()
@@ -64,20 +68,31 @@ extension Store {
 
     /// Frees one fully expired or flushed segment at the head of a queue; false if there is none.
     mutating func freeEndedSegment(at now: Instant) -> Bool {
+        guard let slot = endedHead(at: now) else { return false }
+        freeEnded(slot, bytes: .max)
+        return true
+    }
+
+    private func endedHead(at now: Instant) -> UInt32? {
         var ended: UInt32 = 0
         queues.forEachHead { slot in
             let known = info(slot).pointee
             if ended == 0 && known.pins == 0 && hasEnded(known, at: now) { ended = slot }
         }
-        if ended != 0 { freeEnded(ended) }
-        return ended != 0
+        return ended != 0 ? ended : nil
     }
 
-    private mutating func freeEnded(_ slot: UInt32) {
-        walk(slot) { store, item in
+    /// The bytes of a segment whose items one call of ``maintain(at:)`` removes.
+    private static let endingBytes = 32 << 10
+
+    /// Removes the items in the next `bytes` of an ended segment, and frees it after the last.
+    private mutating func freeEnded(_ slot: UInt32, bytes: Int) {
+        let start = clearing.ending.slot == slot ? clearing.ending.offset : 0
+        let offset = walk(slot, from: start, through: bytes) { store, item in
             store.end(item)
+            store.discard(item)
         }
-        info(slot).pointee.liveItems = 0
+        guard info(slot).pointee.liveItems == 0 else { return clearing.ending = (slot, offset) }
         counts.segmentsExpired &+= 1
         freeSegment(slot)
     }
@@ -87,18 +102,17 @@ extension Store {
     /// The number of segments that one call of ``maintain(at:)`` inspects.
     static let sweepLimit = 64
 
-    /// Continues the search for fully expired or flushed segments; true if it freed one.
-    private mutating func sweep(at now: Instant) -> Bool {
+    /// Continues the search for fully expired or flushed segments, and returns one if found.
+    private mutating func sweep(at now: Instant) -> UInt32? {
         for _ in 0..<min(Self.sweepLimit, counts.slots) {
             let slot = clearing.sweepSlot != 0 ? clearing.sweepSlot : queues.segment(after: 0)
             guard slot != 0 else { break }
+            // The sweep stays at an ended segment until that is freed.
+            clearing.sweepSlot = slot
+            if info(slot).pointee.pins == 0 && hasEnded(info(slot).pointee, at: now) { return slot }
             clearing.sweepSlot = queues.segment(after: slot)
-            if info(slot).pointee.pins == 0 && hasEnded(info(slot).pointee, at: now) {
-                freeEnded(slot)
-                return true
-            }
         }
-        return false
+        return nil
     }
 
     // MARK: Expired items in live segments
@@ -174,4 +188,6 @@ struct Clearing {
     /// The next segment that is searched for expired items; 0 for the first.
     var slot: UInt32 = 0
     var next = Instant(nanoseconds: .min)
+    /// The ended segment whose items have been removed up to an offset; slot 0 for none.
+    var ending: (slot: UInt32, offset: Int) = (0, 0)
 }

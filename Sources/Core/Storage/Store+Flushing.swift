@@ -14,8 +14,8 @@ struct FlushSweep {
     ///
     /// This limits sweeps to 5 % of the event loop's time.
     static let restFactor: Int64 = 19
-    /// The longest pause, in nanoseconds.
-    static let longestRest: Int64 = 10_000_000_000
+    /// The longest pause in nanoseconds, in case the process was stopped during a sweep.
+    static func longestRest(items: Int) -> Int64 { 10_000_000_000 + Int64(items) * 20_000 }
 
     /// The next bucket to sweep; nil between sweeps.
     var bucket: Int?
@@ -164,7 +164,8 @@ extension Store {
         flushSweep.bucket = nil
         flushSweep.done = flushSweep.goal
         let rest = (now.nanoseconds - flushSweep.began.nanoseconds) * FlushSweep.restFactor
-        flushSweep.next = now.advanced(by: .nanoseconds(min(rest, FlushSweep.longestRest)))
+        flushSweep.next = now.advanced(
+            by: .nanoseconds(min(rest, FlushSweep.longestRest(items: index.itemCount))))
         let done = flushSweep.done
         // Cluster flushes are kept after the sweep, to check items that arrive from other nodes.
         forget { $0.minVersion <= done && $0.flush.number == 0 }

@@ -151,11 +151,13 @@ extension Store {
 
     /// Takes a sealed segment out of its queue.
     mutating func dequeue(_ slot: UInt32) {
-        if clearing.sweepSlot == slot || clearing.slot == slot {
+        if clearing.ending.slot == slot { clearing.ending = (0, 0) }
+        if clearing.sweepSlot == slot || clearing.slot == slot || compaction.searchSlot == slot {
             let following = queues.segment(after: slot)
             let next = following == slot ? 0 : following
             if clearing.sweepSlot == slot { clearing.sweepSlot = next }
             if clearing.slot == slot { clearing.slot = next }
+            if compaction.searchSlot == slot { compaction.searchSlot = next }
         }
         queues.remove(slot)
     }
