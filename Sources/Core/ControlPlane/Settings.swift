@@ -80,7 +80,9 @@ public struct ControlPlaneSettings: Equatable, Sendable {
     /// The timeout of a client's or operator's request, in milliseconds.
     public var requestMilliseconds = 5_000
     /// Milliseconds that a leaving node gets to hand off its items; 0 leaves without hand-offs.
-    public var drainMilliseconds = 10_000
+    ///
+    /// The lower bound starts again while hand-offs are running, until the upper one has passed.
+    public var drainMilliseconds = 10_000...10_000
     /// Milliseconds that a leaving node gets, after its hand-offs, to leave the routing table
     /// and the Raft configuration.
     public var leaveMilliseconds = 8_000

@@ -37,6 +37,8 @@ public struct ClusterConfiguration: Equatable, Sendable {
     public var voters = 0
     /// Seconds allowed for handing off items at shutdown (`--drain-timeout`).
     public var drainSeconds = 10
+    /// True if `--drain-timeout` was given, so that no service manager extends it.
+    public var hasDrainTimeout = false
 
     /// The authentication method of encrypted links; nil if links are plaintext.
     public var linkProof: PeerTLSSettings.Proof? {

@@ -109,7 +109,7 @@ package final class ClusterStart {
         settings.release.number = ReleaseText.number(of: KilnVersion.current)
         settings.release.oldestVersion = PeerVersions.oldest
         settings.release.backupsVersion = PeerVersions.backups
-        settings.drainMilliseconds = told.drainSeconds * 1_000
+        settings.drainMilliseconds = told.drainMilliseconds
         var effects: [ControlPlaneInstance.Effect] = []
         do throws(ControlPlaneError) {
             instance = try ControlPlaneInstance(

@@ -251,7 +251,8 @@ struct ClusterOptions: ParsableArguments {
     @Option(
         help: ArgumentHelp(
             "How long a stopping node may spend handing its items to other nodes; 0"
-                + " skips the hand-off. (default: 10)", valueName: "seconds"))
+                + " skips the hand-off. (default: 10, and under systemd as long as items are"
+                + " moving)", valueName: "seconds"))
     var drainTimeout: Int?
 
     /// Rejects a `--cluster-key-file` value that is the key itself rather than a path, because
@@ -289,6 +290,7 @@ struct ClusterOptions: ParsableArguments {
             cluster.zone = zone ?? ""
             cluster.voters = voters ?? 0
             cluster.drainSeconds = drainTimeout ?? cluster.drainSeconds
+            cluster.hasDrainTimeout = drainTimeout != nil
             cluster.ring = RingSettings(
                 placement ?? .xxh3, splits: try splits, servesStale: withoutQuorum == .serveStale,
                 answersSoftly: outageAnswers != .errors, followMode: follow ?? .on)

@@ -13,8 +13,10 @@ extension ControlPlaneInstance {
 
     mutating func leave(at now: Instant, _ effects: inout [Effect]) {
         guard leaving == nil else { return }
+        let time = settings.drainMilliseconds
         leaving = Leaving(
-            deadline: now.advanced(by: .milliseconds(settings.drainMilliseconds)), tryAt: now)
+            limit: now.advanced(by: .milliseconds(time.upperBound)),
+            deadline: now.advanced(by: .milliseconds(time.lowerBound)), tryAt: now)
         continueLeaving(at: now, &effects)
     }
 
@@ -31,6 +33,11 @@ extension ControlPlaneInstance {
 
     /// Waits until this node's arcs are handed off, or the drain timeout expires.
     private mutating func leaveItems(at now: Instant, _ effects: inout [Effect]) {
+        // Without a lease, the table may be outdated.
+        if let leaving, state.topology?.handOffs.isEmpty == false, now < lease.end {
+            let end = now.advanced(by: .milliseconds(settings.drainMilliseconds.lowerBound))
+            self.leaving?.deadline = min(end, leaving.limit)
+        }
         guard let leaving else { return }
         guard let topology = state.topology, settings.movesItems, !state.operatorOverrides.isPaused,
             now < leaving.deadline,
@@ -49,6 +56,8 @@ extension ControlPlaneInstance {
         if others.allSatisfy({ state.operatorOverrides.isDraining($0.id, bootID: $0.bootID) }),
             state.operatorOverrides.isDraining(id, bootID: identity.bootID)
         {
+            // The items of an unfinished hand-off would count on neither node.
+            guard topology.handOffs.isEmpty else { return }
             self.leaving?.step = .membership
             return effects.append(.left)
         }

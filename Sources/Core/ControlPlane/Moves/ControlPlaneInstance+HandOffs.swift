@@ -97,6 +97,9 @@ extension ControlPlaneInstance {
     mutating func nextStep(_ topology: Topology, at now: Instant) -> Command? {
         for handOff in topology.handOffs {
             switch (handOff.phase, handOffs.news(of: handOff.id, at: now)) {
+            case (.copying, _)
+            where state.operatorOverrides.isDraining(handOff.target, bootID: handOff.targetBootID):
+                return .abortHandOff(handOff.id)
             case (.copying, .caughtUp)
             where isAlive(handOff.target) && !isRestarting(handOff.target, at: now)
                 && !isRestarting(handOff.source, at: now):

@@ -5,6 +5,7 @@ internal import NodeTransport
 internal import Primitives
 package import Routing
 internal import Synchronization
+internal import Placement
 
 extension ClusterShared {
     /// The interval at which the stopping thread looks for the other threads' progress.
@@ -23,8 +24,13 @@ extension ClusterShared {
         outages.use { $0.beginStop() }
         let end = node.clock.now.advanced(by: .seconds(configuration.deliveringSeconds))
         wait { outages.owesDeletes && node.clock.now < end }
+        var drain = DrainProgress(ownShare, storedBytes: node.upkeep.storedBytes)
         post(.leave)
-        wait { !hasEnded.load(ordering: .acquiring) }
+        wait {
+            drain.note(ownShare)
+            return !hasEnded.load(ordering: .acquiring)
+        }
+        drain.report(isMember: ownShare != nil, to: node.logger)
         guard outages.owesDeletes else { return }
         let answers = (0..<node.loopCount).map { loop in
             let answer = PendingDeletes()
@@ -33,6 +39,12 @@ extension ClusterShared {
         }
         wait { answers.contains { $0.deletes.withLock { $0 == nil } } }
         restart.bequeath(answers.flatMap { $0.deletes.withLock { $0 ?? [] } })
+    }
+
+    /// This node's share of the keys; nil if the routing table does not list it.
+    private var ownShare: Double? {
+        guard let table = table.withLock({ $0 })?.gate.table else { return nil }
+        return table.ownIndex.map { table.shares[$0].share }
     }
 
     /// Leaves the deletes that remain after ``leave(_:tend:)`` to the node's next start.
@@ -73,6 +85,15 @@ package final class PendingDeletes: Sendable {
 }
 
 extension ClusterConfiguration {
+    /// The longest drain under a service manager, which waits as long as the node asks it to.
+    private static let managedDrainSeconds = 3_600
+
+    /// The time for hand-offs at a stop, without and with the extensions while they are running.
+    var drainMilliseconds: ClosedRange<Int> {
+        let isExtended = !hasDrainTimeout && getenv("NOTIFY_SOCKET") != nil
+        return drainSeconds * 1_000...(isExtended ? Self.managedDrainSeconds : drainSeconds) * 1_000
+    }
+
     /// The longest time for which a stopping node delivers its owed deletes before it leaves.
     package var deliveringSeconds: Int {
         min(drainSeconds, Int(OutageLedger.stopTimeout.components.seconds))

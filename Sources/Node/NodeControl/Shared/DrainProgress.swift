@@ -1,0 +1,34 @@
+// What a stopping node has handed off, and what it has to leave.
+
+internal import Logging
+
+/// Follows a stopping node's share of the keys, for the log.
+struct DrainProgress {
+    private let firstShare: Double
+    private let storedBytes: Int
+    /// The share in the last routing table that listed the node.
+    private var lastShare: Double
+
+    /// Starts with the node's share, which is nil if it is not a member, and its items' size.
+    init(_ share: Double?, storedBytes: Int) {
+        (firstShare, lastShare, self.storedBytes) = (share ?? 0, share ?? 0, storedBytes)
+    }
+
+    /// Records the share in the latest routing table.
+    mutating func note(_ share: Double?) { lastShare = share ?? lastShare }
+
+    /// Logs the items that were not handed off; `isMember` is true if the node still owns them.
+    func report(isMember: Bool, to logger: Logger) {
+        guard firstShare > 0, lastShare > 0, storedBytes > 0 else { return }
+        let part = min(1, lastShare / firstShare)
+        let amount = """
+            \(Int((part * 100).rounded(.up)))% of this node's keys, about \
+            \(Int(part * Double(storedBytes)) >> 20) MiB of items, were not handed off
+            """
+        guard !isMember else {
+            return logger.notice("\(amount): no other node could take them")
+        }
+        logger.warning(
+            "\(amount) and are lost; `kiln drain` or a longer --drain-timeout would keep them")
+    }
+}
