@@ -34,6 +34,8 @@ public struct HandOffSource: Sendable {
     private static let hotBucketsPerStep = 512
     /// The size above which the scan skips an item, so that it can be sent individually later.
     private static let largeBytes = 8 << 10
+    /// The number of skipped items at which the scan waits until some of them are sent.
+    private static let largeLimit = 256
     /// The interval for asking whether the target is ready, and the interval for keepalive
     /// messages.
     static let (pollNanoseconds, keepaliveNanoseconds): (Int64, Int64) = (5_000_000, 100_000_000)
@@ -218,7 +220,8 @@ public struct HandOffSource: Sendable {
         // Changed keys wait until the scan finishes, so that a frequently changed key is sent once.
         // Each large item fills a message, so large items and changed keys take turns going first.
         let isLargeFirst = number & 1 == 0
-        if bucket == nil && isLargeFirst {
+        let sendsLarge = bucket == nil || backlog.large.count >= Self.largeLimit
+        if sendsLarge && isLargeFirst {
             writeLarge(&store, &fills, at: now, until: end, &writer, &message)
         }
         if bucket == nil || isFallingBehind
@@ -228,12 +231,12 @@ public struct HandOffSource: Sendable {
             bucket == nil
                 ? backlog.updateThrottling(at: now) : backlog.updateThrottling(isScanning: true)
         }
-        if bucket == nil && !isLargeFirst {
+        if sendsLarge && !isLargeFirst {
             writeLarge(&store, &fills, at: now, until: end, &writer, &message)
         }
         // After a restart, the scan waits for the store, or it would miss the items not yet loaded.
         let canScan = !store.isReopening
-        if canScan && bucket != nil && hasRoom(after: writer.count, until: end) {
+        if canScan && !sendsLarge && hasRoom(after: writer.count, until: end) {
             isHotScan
                 ? scanHot(&store, &fills, at: now, until: end, &writer)
                 : scan(&store, &fills, at: now, until: end, &writer)

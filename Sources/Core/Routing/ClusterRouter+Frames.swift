@@ -98,7 +98,9 @@ extension ClusterRouter {
             effects: &effects)
         tell(effects)
         guard let answer else { throw .unreadable }
-        answer.encodeFrame(epoch: forwarder.epoch, into: &output)
+        handOffs.budget.append(
+            answer, as: .handOff, identifier: answer.id, epoch: forwarder.epoch,
+            served: host.servedRequests, to: &output)
     }
 
     private mutating func answer(

@@ -28,6 +28,8 @@ public protocol RouterHost: AnyObject, ShardSet, SharedHandOffProgress {
     var loops: Int { get }
     /// The current time, read from the clock on every access.
     var now: Instant { get }
+    /// The number of keys that the loop has served so far; nil if it always counts as busy.
+    var servedRequests: UInt64? { get }
     /// The node's current serve lease.
     var lease: ServeLease { get }
     /// The lock-free view of the node's read leases, or nil on a standalone node.
@@ -141,6 +143,9 @@ extension ShardSet {
 }
 
 extension RouterHost {
+    /// By default a host does not count its requests.
+    public var servedRequests: UInt64? { nil }
+
     /// Updates the read sessions' clock to `now`, and then calls `body` with the sessions.
     func useSessions<Result: Sendable>(
         at now: Instant, _ body: (inout ReadSessions) -> Result

@@ -1,7 +1,7 @@
 // Sends the backup messages of one event loop's shards over its link to the backup node.
 //
 // A frame of kind `backup` has a hand-off's header and elements as its payload. Its identifier is
-// the prefix flush that the backup node must know. The answer is a header alone.
+// the prefix flush that the backup node must know. The answer is a hand-off's, too.
 import DataPlane
 import Placement
 import Primitives
@@ -22,7 +22,7 @@ struct BackupStream {
     private(set) var waitMilliseconds: Int64?
     /// The link's peer and open count when messages were last sent.
     private var opening: (node: NodeID, count: Int)?
-    private var budget = HandOffBudget()
+    var budget = HandOffBudget()
     private var silence: (nanoseconds: Int64, checkedAt: Instant)?
 
     /// Records that the backup node has confirmed a message.
@@ -59,8 +59,15 @@ struct BackupStream {
                     || link != nil && shard.backups.source.canScan
             }
         }
-        if slice == true { budget.end(at: host.now) }
-        (isDue, waitMilliseconds) = (false, isScanning ? 1 : isAwaiting || isChanging ? 3 : nil)
+        var scanWait: Int64 = 1
+        if slice == true, case let end = host.now {
+            let isUsedUp = !budget.hasTime(at: end)
+            budget.end(at: end, served: host.servedRequests)
+            if isUsedUp && budget.isDue(at: end) { scanWait = 0 }
+        }
+        (isDue, waitMilliseconds) = (
+            false, isScanning ? scanWait : isAwaiting || isChanging ? 3 : nil
+        )
         if isOverdue(isAwaiting: isAwaiting && !isChanging && now < lease.end, at: now),
             let id = plan.outgoing?.id
         {

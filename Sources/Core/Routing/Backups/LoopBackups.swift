@@ -80,6 +80,7 @@ struct LoopBackups {
     /// Handles the backup node's answer, and returns false if it is malformed.
     mutating func takeAnswer(_ payload: RawSpan, _ host: any RouterHost, at now: Instant) -> Bool {
         guard let answer = HandOffHeader(payload), answer.stream < host.count else { return false }
+        stream.budget.hear(answer, in: payload)
         let waiting: UInt64? = host.use(answer.stream) { shard in
             guard shard.backups.source.handleReply(answer, at: now) else { return nil }
             defer { shard.backups.source.waitingLoops = 0 }
@@ -119,8 +120,8 @@ struct LoopBackups {
         }
         var answer = header.answer(isStored ? .applied : .notReady)
         answer.knownFlush = nil
-        PeerFrame(.backup, payloadCount: answer.count, epoch: frame.epoch).encode(into: &output)
-        answer.encode(into: &output)
+        stream.budget.append(
+            answer, as: .backup, epoch: frame.epoch, served: host.servedRequests, to: &output)
     }
 
     // MARK: Housekeeping

@@ -1,28 +1,41 @@
+internal import DataPlane
 internal import Primitives
 
-/// Limits an event loop's hand-off work to a sixth of its time, in slices that clients can wait
-/// out.
+/// Gives hand-offs an event loop's idle time, and at least a sixth of all its time.
+///
+/// The work is done in slices that clients can wait out. A pause follows each slice, in proportion
+/// to the requests that the loops at both ends have served since the previous one.
 struct HandOffBudget {
     /// The length of one slice of hand-off work between serving clients.
     static let sliceNanoseconds: Int64 = 150_000
-    /// The event loop's time divided by the time that hand-offs may take.
+    /// A busy event loop's time divided by the time that hand-offs may take.
     static let divisor: Int64 = 6
+    /// The pause for each request, so that a loop counts as busy from 17,000 requests a second.
+    static let requestNanoseconds: Int64 = 50_000
     /// The cost of a message outside the slice, in the kernel's `send` and in reading the reply.
     ///
     /// Measured on loopback. Charging it also paces the target, which has to apply the message.
     static let (messageNanoseconds, nanosecondsPerKibibyte): (Int64, Int64) = (15_000, 300)
     /// The most time by which a late slice brings the next one forward.
     ///
-    /// An idle loop sleeps in whole milliseconds, and would otherwise use only half of its budget.
+    /// A loop sleeps in whole milliseconds, and would otherwise use only half of its budget.
     static let creditNanoseconds = sliceNanoseconds * divisor
     /// The most that a slice's duration counts, since a longer slice was waiting for a CPU.
     static let longestNanoseconds: Int64 = 1_000_000
+    /// The number of requests that stands for any higher or unknown number.
+    private static let manyRequests = UInt64(UInt8.max)
 
     /// The time at which the next slice may begin.
     private var next: Int64 = 0
     private var start: Int64 = 0
     /// The cost of this slice's messages.
     private var charged: Int64 = 0
+    /// The loop's total of requests at the end of the last slice, and in its last answer.
+    private var (counted, reported): (UInt64, UInt64) = (0, 0)
+    /// The requests that the other end has reported since the last slice.
+    private var heard: UInt64 = 0
+    /// True if neither end served a request between the last two slices.
+    private(set) var isIdle = false
 
     /// Returns true if a slice may begin.
     func isDue(at now: Instant) -> Bool { now.nanoseconds >= next }
@@ -43,9 +56,40 @@ struct HandOffBudget {
         now.nanoseconds - start + charged < Self.sliceNanoseconds / (inFirstHalf ? 2 : 1)
     }
 
-    /// Ends the slice, and schedules the next after a pause in proportion to its cost.
-    mutating func end(at now: Instant) {
+    /// Ends the slice, and schedules the next; `served` is ``RouterHost/servedRequests``.
+    mutating func end(at now: Instant, served: UInt64? = nil) {
+        let requests = Self.take(served, since: &counted) + heard
+        (heard, isIdle) = (0, requests == 0)
+        guard !isIdle else { return next = start }
         let cost = min(now.nanoseconds - start, Self.longestNanoseconds) + charged
-        next = min(max(next, start - Self.creditNanoseconds), start) + cost * Self.divisor
+        let pause = min(cost * (Self.divisor - 1), Int64(requests) * Self.requestNanoseconds)
+        next = min(max(next, start - Self.creditNanoseconds), start) + cost + pause
+    }
+
+    // MARK: The other end's requests
+
+    /// Appends the answer to a message, followed by one byte with this loop's recent requests.
+    mutating func append(
+        _ answer: HandOffHeader, as kind: PeerFrame.Kind, identifier: UInt64 = 0, epoch: UInt64,
+        served: UInt64?, to output: inout ByteWriter
+    ) {
+        PeerFrame(kind, payloadCount: answer.count + 1, identifier: identifier, epoch: epoch)
+            .encode(into: &output)
+        answer.encode(into: &output)
+        output.append(UInt8(Self.take(served, since: &reported)))
+    }
+
+    /// Records the requests that an answer reports; a release that reports none counts as busy.
+    mutating func hear(_ answer: HandOffHeader, in payload: RawSpan) {
+        let count =
+            payload.byteCount > answer.count
+            ? payload.unsafeLoad(fromByteOffset: answer.count, as: UInt8.self) : .max
+        heard = min(heard + UInt64(count), Self.manyRequests)
+    }
+
+    private static func take(_ total: UInt64?, since last: inout UInt64) -> UInt64 {
+        guard let total else { return manyRequests }
+        defer { last = total }
+        return min(total &- last, manyRequests)
     }
 }

@@ -31,6 +31,8 @@ struct HandOffDeparture: Sendable {
     var isFinishing = false
     /// True if keys were changing faster than they were sent.
     var isFallingBehind = false
+    /// The number of messages on the current link that the target has not answered.
+    var unanswered = 0
     /// The link's open count when sending last started, used to detect a reconnect.
     private var opening = 0
     /// The number of reconnects in quick succession, each of which resends the data in flight.
@@ -51,7 +53,7 @@ struct HandOffDeparture: Sendable {
     /// Records how many times the link has been opened, and returns true if it has been reopened.
     mutating func update(opening: Int, at now: Instant) -> Bool {
         guard opening != self.opening else { return false }
-        self.opening = opening
+        (self.opening, unanswered) = (opening, 0)
         if now.nanoseconds - openedAt.nanoseconds >= Self.silentNanoseconds { attempts = 0 }
         attempts += 1
         openedAt = now

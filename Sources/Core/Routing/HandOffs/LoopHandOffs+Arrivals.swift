@@ -139,11 +139,3 @@ extension LoopHandOffs {
         if let news { effects.append(.report(HandOffReport(id: id, news: news))) }
     }
 }
-
-extension HandOffHeader {
-    /// Appends a frame that holds only this header.
-    func encodeFrame(epoch: UInt64, into output: inout ByteWriter) {
-        PeerFrame(.handOff, payloadCount: count, identifier: id, epoch: epoch).encode(into: &output)
-        encode(into: &output)
-    }
-}

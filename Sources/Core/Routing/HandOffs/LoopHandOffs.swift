@@ -35,10 +35,11 @@ public struct LoopHandOffs {
         let clock: Instant
     }
 
-    /// The number of messages sent per time slice, unless the hand-off is behind or finishing.
+    /// The number of unanswered messages, unless the hand-off is behind or finishing.
     ///
-    /// It is small because the target's clients must wait while it applies these messages.
-    private static let messagesPerSlice = 4
+    /// It is small, and smaller still if there are clients, because their requests wait until the
+    /// target has applied these messages.
+    private static let messageLimit = (busy: 4, idle: 16)
     /// The maximum number of unsent bytes on the link, since client requests queue behind them.
     private static let backlogBytes = 128 << 10
     /// The interval at which an event loop checks idle hand-offs.
@@ -64,9 +65,11 @@ public struct LoopHandOffs {
     private var restamping = LoopRestamping()
     /// The number of slices so far, used to start each slice with a different shard.
     private var sliceCount = 0
-    private var budget = HandOffBudget()
+    var budget = HandOffBudget()
     /// True if the last slice ended with work left.
     private var isBusy = false
+    /// True if the next slice may follow it at once.
+    private var mayContinue = false
     /// The number of bytes sent so far.
     private var sentBytes = 0
 
@@ -84,7 +87,7 @@ public struct LoopHandOffs {
     /// The longest time the event loop may block.
     var waitMilliseconds: Int64 {
         // Do not block, because no node serves the arcs until their final changes are sent.
-        if isBusy && departures.contains(where: \.isFinishing) { return 0 }
+        if mayContinue || isBusy && departures.contains(where: \.isFinishing) { return 0 }
         return isBusy ? 1 : Self.idleMilliseconds
     }
 
@@ -206,7 +209,7 @@ public struct LoopHandOffs {
         }
         if restamping.isActive, restamping.step(host, at: now, within: budget) { isBusy = true }
         if loop == 0 { watch(in: host, host, at: now, effects: &effects) }
-        endSlice(clock)
+        endSlice(clock, served: host.servedRequests)
         host.notify(.sentHandOffBytes(sentBytes - sentBefore))
         for effect in effects { host.notify(.handOff(effect)) }
     }
@@ -227,9 +230,13 @@ public struct LoopHandOffs {
     }
 
     /// Ends a time slice and schedules the next, after a pause proportional to the time used.
-    mutating func endSlice(_ clock: () -> Instant) {
+    mutating func endSlice(_ clock: () -> Instant, served: UInt64? = nil) {
         sliceCount += 1
-        budget.end(at: clock())
+        let end = clock()
+        // A slice that has time left is waiting for the target's answers.
+        let isUsedUp = isBusy && !budget.hasTime(at: end, inFirstHalf: true)
+        budget.end(at: end, served: served)
+        mayContinue = isUsedUp && budget.isDue(at: end)
     }
 
     /// Continues purging the items that are stale or that this node no longer owns.
@@ -305,13 +312,14 @@ public struct LoopHandOffs {
         let departure = departures[place]
         let isUrgent = departure.isFinishing || departure.isFallingBehind
         var (isReady, hasMoved, isFallingBehind, isLoading) = (true, false, false, false)
-        var messages = isUrgent ? Int.max : Self.messagesPerSlice
+        let limit = budget.isIdle ? Self.messageLimit.idle : Self.messageLimit.busy
         let ownCount = (shards.count - loop + loops - 1) / loops
         for turn in 0..<ownCount {
             let number = loop + (sliceCount + turn) % ownCount * loops
             var step = HandOffSource.Step.unfinished
             while step != .idle {
-                guard output.count - sent < Self.backlogBytes, messages > 0,
+                guard output.count - sent < Self.backlogBytes,
+                    isUrgent || departures[place].unanswered < limit,
                     budget.hasTime(at: clock())
                 else {
                     isBusy = true
@@ -327,7 +335,7 @@ public struct LoopHandOffs {
                     output.truncate(to: start)
                     continue
                 }
-                messages -= 1
+                departures[place].unanswered += 1
                 let count = output.count - start - PeerFrame.headerBytes
                 output.overwrite(UInt32(truncatingIfNeeded: count), at: start)
                 sentBytes += count
@@ -385,11 +393,10 @@ public struct LoopHandOffs {
             isOver = shard.isDelivered(answer.id)
         }
         if isOver { effects.append(.reached(.sourceEnds)) }
-        if answer.kind == .notReady,
-            let place = departures.firstIndex(where: { $0.id == answer.id })
-        {
-            departures[place].noteWaiting(at: now)
-        }
+        budget.hear(answer, in: payload)
+        guard let place = departures.firstIndex(where: { $0.id == answer.id }) else { return true }
+        departures[place].unanswered = max(0, departures[place].unanswered - 1)
+        if answer.kind == .notReady { departures[place].noteWaiting(at: now) }
         return true
     }
 }

@@ -27,6 +27,7 @@ final class LoopHost: RouterHost {
 
     var loops: Int { shared.configuration.threads }
     var now: Instant { shared.clock.now }
+    var servedRequests: UInt64? { shared.counters[loop][.keys] }
     var lease: ServeLease { shared.cluster?.lease ?? ServeLease() }
     var leaseCells: LeaseCells? { shared.coherence?.leases.cells }
     var copiesHotKeys: Bool { shared.hotKeys.mode == .on }
