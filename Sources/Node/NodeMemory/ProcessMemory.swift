@@ -10,8 +10,8 @@ internal import Synchronization
 package struct ProcessMemory {
     /// The free heap that malloc keeps between two trims, and the size from which it maps a block.
     ///
-    /// It is large so that buffers for large values are reused without page faults.
-    private static let keptHeapBytes: Int32 = 8 << 20
+    /// The heap is the pool of buffers for large values, which are reused without page faults.
+    private static let (keptHeapBytes, mappedBytes): (Int32, Int32) = (64 << 20, 32 << 20)
     /// The most code that one page fault maps.
     ///
     /// Linux maps 64 KiB or more around a fault, which doubles the resident code of a node.
@@ -24,11 +24,16 @@ package struct ProcessMemory {
     /// True once this process's heap is managed here.
     private static let isManaged = Atomic(false)
 
+    /// True if an event loop has asked to keep the free heap since the last release.
+    private static let isHeapWanted = Atomic(false)
+
     private var seconds = 0
+    /// The number of releases for which the free heap is still kept.
+    private var keptSeconds = 0
 
     /// Configures malloc and the mappings of the code; call this before starting threads.
     package init() {
-        mallopt(M_MMAP_THRESHOLD, Self.keptHeapBytes)
+        mallopt(M_MMAP_THRESHOLD, Self.mappedBytes)
         mallopt(M_TRIM_THRESHOLD, Self.keptHeapBytes)
         kiln_divide_code(Self.codePieceBytes)
         Self.isManaged.store(true, ordering: .relaxed)
@@ -36,12 +41,18 @@ package struct ProcessMemory {
 
     /// Releases unused memory; call this when the node has started, and then once per second.
     package mutating func release() {
-        malloc_trim(0)
+        // The loops' seconds are not in step with these, so a request lasts for two.
+        let isWanted = Self.isHeapWanted.exchange(false, ordering: .relaxed)
+        keptSeconds = isWanted ? 2 : max(0, keptSeconds - 1)
+        if keptSeconds == 0 || seconds % Self.intervalSeconds == 0 { malloc_trim(0) }
         let isDue = seconds <= Self.startSeconds || seconds % Self.intervalSeconds == 0
         seconds += 1
         // Dropping code would also remove a debugger's breakpoints.
         if isDue && !Self.isDebugged { kiln_drop_code() }
     }
+
+    /// Keeps the free heap for the next second, unless the interval ends.
+    package static func keepHeap() { isHeapWanted.store(true, ordering: .relaxed) }
 
     /// Releases the free end of the calling thread's heap, which `malloc_trim` does not.
     package static func trimThreadHeap() {

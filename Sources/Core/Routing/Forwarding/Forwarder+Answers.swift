@@ -70,6 +70,11 @@ extension Forwarder {
         guard request.part == PendingRequest.noPart else {
             return queue.pointee.complete(request.slot, part: Int(request.part), with: bytes)
         }
+        if bytes.count >= SendBuffer.largeBytes, queue.pointee.isNextToSend(request.slot),
+            let count = replies.sendAtOnce?(bytes, queue.pointee.client)
+        {
+            bytes = UnsafeRawBufferPointer(rebasing: bytes[count...])
+        }
         queue.pointee.complete(request.slot, with: bytes, count: Int(request.readCount))
     }
 

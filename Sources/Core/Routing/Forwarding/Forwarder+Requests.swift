@@ -156,12 +156,15 @@ extension Forwarder {
             request.line = link.pointee.lines.add(text, epoch: epoch)
         }
         links.activate(link)
-        send(request, text, over: open, &link.pointee.output.bytes)
+        let isLarge = text.count >= SendBuffer.largeBytes
+        send(request, text, isLarge: isLarge, over: open, &link.pointee.output.bytes)
+        if isLarge { link.pointee.output.append(large: text) }
     }
 
+    /// Appends a request's frame, but only its header if `text` is large.
     @inline(__always)
     private mutating func send(
-        _ request: PendingRequest, _ text: UnsafeRawBufferPointer,
+        _ request: PendingRequest, _ text: UnsafeRawBufferPointer, isLarge: Bool,
         over link: UnsafeMutablePointer<OpenLink>, _ output: inout ByteWriter
     ) {
         if request.attempts > 0 { sentCounts.again += 1 } else { sentCounts.first += 1 }
@@ -175,6 +178,7 @@ extension Forwarder {
             identifier: identifier, epoch: epoch,
             deadline: link.pointee.clockDistance.reading(at: latest))
         link.pointee.encode(header, into: &output)
+        if isLarge { return }
         output.append(unsafe: text)
         guard request.isUnordered && request.failure == .end && !request.waitsForFill,
             !request.isChosen

@@ -13,6 +13,11 @@ public final class SendBuffer {
     /// The number of bytes already sent.
     @exclusivity(unchecked) private(set) var sent = 0
 
+    /// Sends two parts at once, and returns the number of bytes that the socket has taken.
+    ///
+    /// The event loop sets this to spare large values a copy.
+    public var sendAtOnce: ((UnsafeRawBufferPointer, UnsafeRawBufferPointer) -> Int)?
+
     /// Creates an empty buffer.
     public init() {}
 
@@ -32,6 +37,19 @@ public final class SendBuffer {
     ///
     /// They must also make up at least half of the buffer.
     private static let cuttingBytes = 1 << 20
+
+    /// The size from which a command is worth a system call of its own.
+    static let largeBytes = 32 << 10
+
+    /// Sends the unsent bytes and then `large`, and keeps only what the socket does not take.
+    func append(large: UnsafeRawBufferPointer) {
+        let waiting = unsent
+        // A backlog means that the socket is full.
+        let count = waiting < Self.largeBytes ? sendAtOnce?(unsentBytes, large) ?? 0 : 0
+        markSent(min(count, waiting))
+        dropSent()
+        bytes.append(unsafe: UnsafeRawBufferPointer(rebasing: large[max(0, count - waiting)...]))
+    }
 
     /// Records that `count` more bytes were sent.
     public func markSent(_ count: Int) { sent += count }

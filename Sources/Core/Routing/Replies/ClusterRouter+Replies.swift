@@ -71,6 +71,15 @@ extension ClusterRouter {
         replies.awaitResponse(AwaitedResponse(head, key: key), of: connection)
     }
 
+    /// Lets large replies from other nodes go to their clients without being copied to a queue.
+    ///
+    /// `send` returns the number of bytes that the client's socket has taken.
+    public mutating func sendLargeReplies(
+        by send: @escaping (UnsafeRawBufferPointer, _ client: UInt) -> Int
+    ) {
+        replies.sendAtOnce = send
+    }
+
     // MARK: Reply queues
 
     /// Returns the caller's identifier for a connection, or nil if it is closed.

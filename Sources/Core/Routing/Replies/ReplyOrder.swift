@@ -39,6 +39,9 @@ public struct ReplyOrder: ~Copyable {
     /// The caller must close them before it executes another command.
     public private(set) var cut: [ConnectionNumber] = []
 
+    /// Sends bytes to a client at once, and returns the number that its socket has taken.
+    var sendAtOnce: ((UnsafeRawBufferPointer, _ client: UInt) -> Int)?
+
     // MARK: Connections
 
     /// Creates a reply queue for a connection.

@@ -161,6 +161,11 @@ struct ReplyQueue: ~Copyable {
     /// Returns true if this is the number of the last slot.
     func isLast(_ number: Int) -> Bool { number == nextNumber - 1 }
 
+    /// Returns true if the next bytes for the client are those of this reply, as they arrive.
+    func isNextToSend(_ number: Int) -> Bool {
+        number == headNumber && !hasReady && !isCut && responses == nil && slowReply == nil
+    }
+
     /// Sets whether this node or another node will supply a slot's reply.
     mutating func setReserved(_ number: Int, _ isReserved: Bool) {
         slots[position(of: number)].reply = isReserved ? .reserved : .awaited
@@ -395,6 +400,7 @@ extension ReplyQueue {
         switch reason {
         case .replies, .reads, .order, .fill: waitingCount > 0 || hasReady || isDirty
         case .window: readTurn == .waiting || readTurn == .unfinished
+        case .buffer: true
         default: false
         }
     }

@@ -13,6 +13,18 @@ extension ClusterRouter {
         replies.connections.find(connection)?.pointee.pauses[reason] ?? false
     }
 
+    /// Pauses a client until ``endBufferWait(of:)``.
+    public mutating func awaitBuffer(for connection: inout RoutedConnection) {
+        guard let queue = replies.connections.find(queue(of: &connection)) else { return }
+        forwarder.pause(queue, for: .buffer)
+    }
+
+    /// Resumes a client whose large value now has memory.
+    public mutating func endBufferWait(of connection: RoutedConnection) {
+        connection.queue.flatMap { replies.connections.find($0) }?.pointee
+            .unpause(.buffer, &forwarder.effects)
+    }
+
     /// Ends the pauses that waited for a connection's own replies.
     @inline(__always)
     mutating func reviewPauses(of connection: ConnectionNumber) {

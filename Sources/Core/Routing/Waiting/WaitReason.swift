@@ -28,6 +28,8 @@ public enum WaitReason: UInt8, CaseIterable, Sendable {
     case handOff
     /// This node was paused or cut off, and must get its arcs back.
     case arcs
+    /// The event loop must have memory for the large value that the client is sending.
+    case buffer
 
     // MARK: Parked commands
 
@@ -54,7 +56,7 @@ public enum WaitReason: UInt8, CaseIterable, Sendable {
     /// The longest wait, or nil if what it waits for has a deadline of its own.
     var timeout: Duration? {
         switch self {
-        case .replies, .reads, .order, .link, .window, .copies: nil
+        case .replies, .reads, .order, .link, .window, .buffer, .copies: nil
         // A table arrives within a heartbeat or two, unless this node is cut off from the leader.
         case .table: .milliseconds(300)
         // If the cluster cannot complete a flush in this time, the node resumes normal service.

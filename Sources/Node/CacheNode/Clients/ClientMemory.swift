@@ -12,6 +12,9 @@ struct ClientMemory {
     /// If writes keep failing for longer, the loop closes slow readers as well as stalled ones.
     private static let shortageGraceSeconds: UInt32 = 2
 
+    /// The bytes that a loop receives and sends in a second from which its buffers are kept.
+    private static let busyBytes: UInt64 = 32 << 20
+
     /// The loop's share of the node's memory, in bytes.
     let share: Int
     /// The total size of all client buffers, and the part already counted against the memory limit.
@@ -20,6 +23,11 @@ struct ClientMemory {
     /// The bytes held by partial commands, and their limit.
     var inputBytes = 0
     let inputLimit: Int
+    /// The part of ``inputBytes`` that is reserved for large values, which has the limit to itself.
+    var reservedBytes = 0
+    /// The connections that wait for such a reservation, oldest first.
+    var uploaders: [ConnectionPointer] = []
+    private var movedBytes: UInt64 = 0
     /// The total size of unread replies, and the limit above which stalled clients are closed.
     var unreadBytes = 0
     let unreadLimit: Int
@@ -33,11 +41,27 @@ struct ClientMemory {
     init(_ configuration: NodeConfiguration) {
         let itemLimit = configuration.itemSizeLimitBytes
         share = configuration.memoryLimitBytes / configuration.threads
-        // A value to be forwarded is buffered whole, and its buffer can be twice its size.
+        // A value to be forwarded is buffered whole.
         inputLimit = max(
             Self.leastInputBytes, share / 4, 2 * itemLimit + (1 << 20),
             min(8 * itemLimit, share / 2))
         unreadLimit = max(Self.leastUnreadBytes, share / 4)
+    }
+
+    /// True if the partial commands without a reservation exceed their limit.
+    var isOverInputLimit: Bool { inputBytes - reservedBytes > inputLimit }
+
+    /// Returns true if a command of this size can be buffered now; one always can.
+    func canReserve(_ bytes: Int) -> Bool {
+        reservedBytes == 0 || reservedBytes + bytes <= inputLimit
+    }
+
+    /// Records the total bytes received and sent, and returns true if it has risen fast.
+    ///
+    /// Call this once per second.
+    mutating func isBusy(movedBytes total: UInt64) -> Bool {
+        defer { movedBytes = total }
+        return total &- movedBytes >= Self.busyBytes
     }
 
     /// Returns the change in ``bufferBytes`` since the previous call.

@@ -72,6 +72,14 @@ extension Connection {
         }
     }
 
+    /// Sends as much as the socket takes, unless other output is waiting or must be encrypted.
+    ///
+    /// After an error it returns 0, and the ordinary send of the same bytes reports the error.
+    func sendAtOnce(_ bytes: UnsafeRawBufferPointer) -> Int {
+        guard tls == nil, state.output == nil else { return 0 }
+        return max(0, send(descriptor, bytes.baseAddress, bytes.count, Int32(MSG_NOSIGNAL)))
+    }
+
     /// Sends a final message before the connection closes, without guaranteeing delivery.
     func sendFinalMessage(_ bytes: UnsafeRawBufferPointer) {
         if let tls {

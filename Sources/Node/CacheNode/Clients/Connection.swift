@@ -44,6 +44,8 @@ struct Connection: ~Copyable {
     let node: NodeID?
     var state: ConnectionState
     var input = InputBuffer()
+    /// The bytes of `input` that are reserved for a large value; 0 if there is none.
+    var reservedBytes: Int32 = 0
     /// The TLS session; nil for a plaintext connection.
     var tls: TLSStream?
     /// The router's handle for this connection.

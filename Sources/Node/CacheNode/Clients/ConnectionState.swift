@@ -213,6 +213,9 @@ extension ConnectionState {
         }
     }
 
+    /// Gives the partial command its whole time again, because the node has kept it waiting.
+    mutating func restartCommandTimeout(at second: UInt32) { partial.startSecond = second | 1 }
+
     /// Leaves the remaining commands for the next iteration.
     mutating func yieldTurn() { hasYielded = true }
 

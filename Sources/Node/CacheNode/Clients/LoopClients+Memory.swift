@@ -1,4 +1,5 @@
-// Limits the memory held by unread replies and partial commands, closing the largest users first.
+// Limits the memory held by unread replies and partial commands. Clients with large values wait
+// for their turn; otherwise the largest users are closed first.
 internal import DataPlane
 internal import Glibc
 internal import Logging
@@ -85,13 +86,75 @@ extension LoopClients {
         while memory.pinnedBytes > memory.share / 4,
             closeLargest(.pins, sparesReaders: memory.sparesReaders, &router)
         {}
-        for connection in all {
-            guard !connection.pointee.isPeer, let upload = connection.state.upload else { continue }
+        closeSlowSenders(&router) { $0.state.upload?.pointee.received }
+    }
+
+    /// Closes the clients that send a value too slowly, of those whose progress `received` knows.
+    private mutating func closeSlowSenders(
+        _ router: inout ClusterRouter, _ received: (ConnectionPointer) -> Int?
+    ) {
+        for connection in all where !connection.pointee.isPeer {
             let seconds = Int(now.second) - Int(connection.state.partial.startSecond)
-            guard seconds >= Self.pauseSeconds,
-                upload.pointee.received < seconds * Self.shortageRate
+            guard let count = received(connection), seconds >= Self.pauseSeconds,
+                count < seconds * Self.shortageRate
             else { continue }
             giveUp(connection, "it is sending a value too slowly while memory is low", &router)
+        }
+    }
+
+    // MARK: Large values that are buffered whole
+
+    /// Gives a connection the buffer for its whole command, or pauses it and returns false.
+    ///
+    /// Peer links never wait, because the item size limit already bounds their requests.
+    mutating func reserveInput(for connection: ConnectionPointer, _ router: inout ClusterRouter)
+        -> Bool
+    {
+        let bytes = connection.state.partial.neededBytes
+        if connection.pointee.isPeer || connection.pointee.reservedBytes > 0 {
+            connection.pointee.input.reserve(total: bytes)
+        } else if memory.uploaders.isEmpty && memory.canReserve(bytes) {
+            reserve(for: connection)
+        } else {
+            memory.uploaders.append(connection)
+            router.awaitBuffer(for: &connection.pointee.routing)
+            connection.state.pause()
+            return false
+        }
+        return true
+    }
+
+    private mutating func reserve(for connection: ConnectionPointer) {
+        let bytes = connection.state.partial.neededBytes
+        connection.pointee.input.reserve(total: bytes)
+        connection.pointee.reservedBytes = Int32(bytes)
+        memory.reservedBytes += bytes
+        noteInput(connection)
+    }
+
+    /// Ends a connection's reservation, if it has one, and resumes the clients that then fit.
+    @inline(__always)
+    mutating func endReservation(of connection: ConnectionPointer, _ router: inout ClusterRouter) {
+        guard connection.pointee.reservedBytes > 0 else { return }
+        memory.reservedBytes -= Int(connection.pointee.reservedBytes)
+        connection.pointee.reservedBytes = 0
+        resumeUploaders(&router)
+    }
+
+    private mutating func resumeUploaders(_ router: inout ClusterRouter) {
+        while let next = memory.uploaders.first, memory.canReserve(next.state.partial.neededBytes) {
+            memory.uploaders.removeFirst()
+            reserve(for: next)
+            next.state.restartCommandTimeout(at: now.second)
+            router.endBufferWait(of: next.pointee.routing)
+        }
+    }
+
+    /// Closes the clients that keep others waiting for a buffer, but hardly fill their own.
+    mutating func closeClientsHoldingBuffers(_ router: inout ClusterRouter) {
+        guard !memory.uploaders.isEmpty else { return }
+        closeSlowSenders(&router) {
+            $0.pointee.reservedBytes > 0 && !$0.state.isBusy ? $0.pointee.input.count : nil
         }
     }
 
@@ -111,11 +174,13 @@ extension LoopClients {
     mutating func hasInputRoom(for connection: ConnectionPointer, _ router: inout ClusterRouter)
         -> Bool
     {
-        while memory.inputBytes > memory.inputLimit && !connection.pointee.isPeer {
+        guard !connection.pointee.isPeer, connection.pointee.reservedBytes == 0 else { return true }
+        while memory.isOverInputLimit {
             var worst = connection
             // Skip connections whose input is about to be parsed.
             for other in all
             where !other.pointee.isPeer && !other.state.isBatched && !other.state.hasYielded
+                && other.pointee.reservedBytes == 0
                 && other.pointee.input.capacity > worst.pointee.input.capacity
             {
                 worst = other

@@ -19,6 +19,7 @@ extension LoopClients {
         noteReaders(second)
         closeClientsOverBufferLimit(&router)
         closeClientsPinningMemory(&router)
+        closeClientsHoldingBuffers(&router)
         reviewRegions()
         for connection in all {
             guard shared.transition.review(connection, shared, at: second) else {

@@ -118,7 +118,11 @@ struct LoopClients: ~Copyable {
     }
 
     /// Returns the empty buffers that a burst has grown to the system; this runs once per second.
+    ///
+    /// A busy loop would need them again at once, so it does this only once a minute.
     private mutating func releaseIdleBuffers(_ router: inout ClusterRouter) {
+        let isBusy = memory.isBusy(movedBytes: counters[.bytesRead] &+ counters[.bytesWritten])
+        if isBusy && now.second % 60 != 0 { return ProcessMemory.keepHeap() }
         if reply.bytes.capacity > Self.replyBytes && reply.count == 0 {
             reply = ReplyBuffer(capacity: Self.replyBytes)
         }
@@ -208,6 +212,8 @@ struct LoopClients: ~Copyable {
         if !encryption.waiting.isEmpty { encryption.waiting.removeAll { $0 == connection } }
         if replyOwner == connection { dropReplies() }
         dropOutput(connection)
+        if !memory.uploaders.isEmpty { memory.uploaders.removeAll { $0 == connection } }
+        endReservation(of: connection, &router)
         switch consume unfinished {
         case .nothing: break
         case .upload(let upload): router.abandonUpload(upload.value)

@@ -8,7 +8,7 @@ internal import Storage
 extension DataLoop {
     /// The command size, including the value, above which the value is received directly into
     /// storage.
-    static let uploadThresholdBytes = 64 << 10
+    static let uploadThresholdBytes = receiveBytes
     /// The number of bytes that must arrive before storage is reserved for a large value.
     ///
     /// This keeps a client from reserving memory just by sending a command line.

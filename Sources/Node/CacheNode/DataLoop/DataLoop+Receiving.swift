@@ -56,7 +56,7 @@ extension DataLoop {
     mutating func receiveRest(_ connection: ConnectionPointer) {
         let have = connection.pointee.input.count
         guard connection.state.partial.retrieval != nil, have < Self.restBytes,
-            clients.memory.inputBytes <= clients.memory.inputLimit
+            !clients.memory.isOverInputLimit
         else { return clients.setInterest(connection, EPOLLOUT.rawValue) }
         connection.pointee.input.reserve(max(have, Self.privateReceiveBytes))
         clients.noteInput(connection)
@@ -73,12 +73,14 @@ extension DataLoop {
 
     /// Receives into the connection's own buffer after `have` bytes, keeping a command contiguous.
     private mutating func receivePrivately(_ connection: ConnectionPointer, _ have: Int) {
-        // Grow the buffer with the bytes received, never with the size the client announced.
-        let missing = connection.state.partial.neededBytes - have
-        connection.pointee.input.reserve(
-            missing > 0
-                ? min(missing, max(have, Self.privateReceiveBytes))
-                : max(have, Self.privateReceiveBytes))
+        let needed = connection.state.partial.neededBytes
+        if needed > max(have, Self.uploadThresholdBytes) {
+            // The parser announces such a size only for a peer, or once part of it has arrived.
+            guard clients.reserveInput(for: connection, &router) else { return }
+        } else {
+            let step = max(have, Self.privateReceiveBytes)
+            connection.pointee.input.reserve(needed > have ? min(needed - have, step) : step)
+        }
         clients.noteInput(connection)
         guard let base = connection.pointee.input.base else { return }
         let room = connection.pointee.input.capacity - have
@@ -193,6 +195,7 @@ extension DataLoop {
             connection.pointee.input.release()
         } else if windows[window].isPrivate {
             connection.pointee.input.consume(parsed)
+            if parsed > 0 { clients.endReservation(of: connection, &router) }
         } else if left > 0 {
             connection.pointee.input.append(windows[window].base + parsed, count: left)
         }

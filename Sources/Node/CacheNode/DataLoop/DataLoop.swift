@@ -108,6 +108,11 @@ struct DataLoop: ~Copyable {
         acceptor = Acceptor(shared, epoll: epoll)
         stalls = StallWatch(at: clients.now.instant)
         router.sizeReadWindow(memoryBytes: clients.memory.share)
+        router.sendLargeReplies { [counters] bytes, client in
+            let count = ConnectionPointer(bitPattern: client)?.pointee.sendAtOnce(bytes) ?? 0
+            counters.add(.bytesWritten, count)
+            return count
+        }
         arenaBytes = min(
             Self.largestArenaBytes, max(4 * Self.receiveBytes, clients.memory.share / 16))
         arena = .allocate(byteCount: arenaBytes, alignment: 64)

@@ -33,6 +33,15 @@ final class PeerLink: PeerConnection {
         state == .open && now.nanoseconds - receivedAt.nanoseconds < Self.pauseNanoseconds
     }
 
+    /// The bytes that the partly received frame still lacks, as far as they are worth one read.
+    var missingBytes: Int {
+        guard input.count >= PeerFrame.headerBytes, let base = input.base,
+            let frame = PeerFrame(at: base)
+        else { return 0 }
+        let missing = PeerFrame.headerBytes + frame.payloadCount - input.count
+        return min(missing, max(input.count, 4 << 20))
+    }
+
     /// Returns true if an answer is partly received and still arriving.
     func isReceiving(at now: Instant) -> Bool {
         input.count > 0 && now.nanoseconds - receivedAt.nanoseconds < Self.pauseNanoseconds

@@ -53,7 +53,7 @@ extension PeerTraffic {
                 traffic.noteOpened(link, welcome, &clients, &router)
                 if link.input.count > 0 { try traffic.takeFrames(link, &clients, &router) }
             case .readable:
-                let room = max(Self.receiveBytes, link.input.count)
+                let room = max(Self.receiveBytes, link.missingBytes)
                 if try link.receive(room) { try traffic.takeFrames(link, &clients, &router) }
             }
         }

@@ -115,7 +115,9 @@ struct LoopRestart {
                 if connection.state.output != nil { takeReplies(connection, &clients, &router) }
                 if connection.state.isClosed { continue }
                 // A paused client would execute its buffered commands when the pause ends.
-                let mayResume = connection.state.isPaused && connection.state.output == nil
+                let mayResume =
+                    connection.state.isPaused && connection.state.output == nil
+                    && !clients.memory.uploaders.contains(connection)
                 if isTLS || mayResume || !isSettled(connection, router) { areSettled = false }
             }
         }

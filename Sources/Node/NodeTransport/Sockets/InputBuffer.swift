@@ -22,6 +22,12 @@ package struct InputBuffer {
         guard capacity - count < extra else { return }
         var larger = max(capacity, 64)
         while larger - count < extra { larger *= 2 }
+        reserve(total: larger)
+    }
+
+    /// Ensures a capacity of at least `larger` bytes, without rounding it up.
+    package mutating func reserve(total larger: Int) {
+        guard capacity < larger else { return }
         guard let grown = realloc(base, larger) else {
             fatalError("cannot allocate \(larger) bytes for a connection's input")
         }

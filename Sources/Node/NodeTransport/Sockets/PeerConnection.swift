@@ -47,6 +47,8 @@ open class PeerConnection {
     private static let greetingTime: Duration = .seconds(2)
     /// The receive buffer size during the greeting, large enough for anything one TLS read returns.
     private static let greetingRoom = 64 << 10
+    /// The most that one read takes beyond its room, because a partial frame is moved afterwards.
+    private static let readAheadBytes = 256 << 10
     private static let (shortestRetry, longestRetry): (Int64, Int64) = (10_000_000, 1_000_000_000)
     /// The time to wait before logging a host name as unresolved, so that its first lookup can
     /// finish.
@@ -101,6 +103,7 @@ open class PeerConnection {
         self.caller = caller
         self.place = place
         self.number = number
+        output.sendAtOnce = { [weak self] in self?.sendAtOnce($0, $1) ?? 0 }
     }
 
     deinit { input.release() }
@@ -319,6 +322,23 @@ open class PeerConnection {
         _ = kiln_epoll_modify(caller.epoll, descriptor, interest, identifier)
     }
 
+    /// Sends two parts on an open link without TLS, and returns the bytes that the socket took.
+    ///
+    /// After an error it returns 0, and ``transmit()`` then reports the error.
+    private func sendAtOnce(_ first: UnsafeRawBufferPointer, _ second: UnsafeRawBufferPointer)
+        -> Int
+    {
+        guard state == .open, tls == nil else { return 0 }
+        var parts = [first, second].map {
+            iovec(iov_base: UnsafeMutableRawPointer(mutating: $0.baseAddress), iov_len: $0.count)
+        }
+        return parts.withUnsafeMutableBufferPointer { parts in
+            var message = msghdr()
+            (message.msg_iov, message.msg_iovlen) = (parts.baseAddress, parts.count)
+            return max(0, sendmsg(descriptor, &message, Int32(MSG_NOSIGNAL)))
+        }
+    }
+
     /// Reads available data into the input buffer, and returns false if there was none.
     ///
     /// `room` is the minimum free space to provide, and must exceed what a TLS session can return
@@ -328,7 +348,8 @@ open class PeerConnection {
         input.reserve(room)
         guard let base = input.base else { return false }
         let space = UnsafeMutableRawBufferPointer(
-            start: base + input.count, count: input.capacity - input.count)
+            start: base + input.count,
+            count: min(input.capacity - input.count, max(room, Self.readAheadBytes)))
         let count =
             tls?.receive(descriptor, into: space)
             ?? recv(descriptor, space.baseAddress, space.count, 0)
