@@ -1,0 +1,216 @@
+#!/usr/bin/env python3
+"""A large node's restart in place, its longest pauses and its stop, and the start of a large cluster.
+
+It needs about 12 GiB of memory.
+"""
+
+import argparse
+import os
+import signal
+import socket
+import sys
+import tempfile
+import threading
+import time
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+from pathlib import Path
+
+ROOT = Path(__file__).resolve().parents[2]
+sys.path[:0] = [str(ROOT / "Benchmarks"), str(ROOT / "Tests/Support")]
+from blackbox.cluster import Cluster, Node  # noqa: E402
+from blackbox.restarting import restart  # noqa: E402
+from blackbox.servers import Server  # noqa: E402
+from blackbox.waiting import wait_until  # noqa: E402
+from common.costs import bench, cpu_seconds  # noqa: E402
+from common.page import write_page  # noqa: E402
+from common.report import cluster_arguments, progress  # noqa: E402
+from common.targets import Verdict, at_least, at_most, conclude  # noqa: E402
+
+#: The memory that an item with a value of 100 bytes takes, with its share of the index.
+SMALL_BYTES = 145
+SERVER_CPUS, CLIENT_CPUS = {0}, {1}
+Result = tuple[str, list[Verdict]]
+
+
+def data(keys: int, size: int) -> list[str]:
+    return ["--key-count", str(keys), "--value-size", str(size), "--warmup", "0", "--keys", "uniform"]
+
+
+def fill(node: Server, keys: int, size: int) -> None:
+    bench(node.name, [*data(keys, size), "--load", "--clients", "4", "--ratio", "0:1", "--requests", "4"], CLIENT_CPUS)
+
+
+def items(node: Server) -> int:
+    return int(node.statistics()["curr_items"])
+
+
+def read_cost(node: Server, keys: int, size: int) -> float:
+    """Returns the median CPU time of a pipelined read, in microseconds."""
+    costs = []
+    for _ in range(5):
+        before = cpu_seconds(node.process.pid)
+        run = bench(node.name, [*data(keys, size), "--ratio", "0:1", "--pipeline", "16", "--time", "1"], CLIENT_CPUS)
+        costs.append((cpu_seconds(node.process.pid) - before) * 1e6 / int(run["requests"]))
+    return sorted(costs)[2]
+
+
+def pin(node: Server) -> None:
+    """Gives a node's event loop a core of its own."""
+    for task in Path(f"/proc/{node.process.pid}/task").iterdir():
+        is_loop = (task / "comm").read_text().startswith("kiln-loop")
+        os.sched_setaffinity(int(task.name), SERVER_CPUS if is_loop else CLIENT_CPUS)
+
+
+def waits_during(node: Server, action: Callable[[], object]) -> list[float]:
+    """Returns the milliseconds of each of a client's consecutive reads while the action runs."""
+    thread, waits = threading.Thread(target=action), []
+    with node.connect() as client:
+        thread.start()
+        while thread.is_alive():
+            start = time.perf_counter()
+            client.ask_line(b"mg absent\r\n")
+            waits.append((time.perf_counter() - start) * 1e3)
+    return waits
+
+
+def restarting(options: argparse.Namespace) -> Result:
+    size = 1_000
+    keys = int(options.restart_gigabytes * 1e9) // size
+    with Server("kiln", "-t", "1", "-m", str(int(options.restart_gigabytes * 1_100))) as node:
+        fill(node, keys, size)
+        before, reports = read_cost(node, keys, size), []
+        waits = waits_during(node, lambda: reports.append(restart(node)))
+        after, kept = read_cost(node, keys, size), items(node)
+    stopped = sum(wait for wait in waits if wait > 2) / 1e3
+    text = f"""**Restart in place.** A node holds {keys:,} values of {size:,} bytes. Its first restart reports a pause
+        of {reports[0]["pause_ms"]} ms, and keeps {kept:,} items. A client that reads all the time waits for
+        {stopped:.2f} s in all, counting every read over 2 ms. A pipelined read costs {before:.2f} us of CPU time before
+        and {after:.2f} us right after."""
+    return text, [
+        at_most("seconds for which the first restart stops a client", stopped, 0.3),
+        at_most("cost of a read after the restart, over that before", after / before, 1.2),
+    ]
+
+
+def longest_wait(node: Server, words: list[str]) -> tuple[float, float]:
+    """Returns the 99.9th percentile and the maximum of a load's latency, in milliseconds."""
+    latency = bench(node.name, words, CLIENT_CPUS)["operations"][0]["latency_ns"]
+    return latency["p99_9"] / 1e6, latency["max"] / 1e6
+
+
+def pausing(options: argparse.Namespace) -> Result:
+    keys = options.items
+    reads = [*data(keys, 100), "--ratio", "0:1", "--clients", "1", "--time", "8"]
+    with Server("kiln", "-t", "1", "-m", str(keys * SMALL_BYTES // 900_000)) as node, node.connect() as client:
+        pin(node)
+        writes = ["--key-count", str(keys), "--value-size", "100", "--warmup", "0", "--keys", "sequential"]
+        writes += ["--ratio", "1:0", "--clients", "1", "--pipeline", "32", "--requests", str(keys)]
+        waits = {"the index grows": longest_wait(node, writes), "nothing else happens": longest_wait(node, reads)}
+        count = items(node)
+        for name, command, end in (
+            ("a prefix is flushed", b"kiln flush key:1*\r\n", b"END\r\n"),
+            ("`flush_all` frees the rest", b"flush_all\r\n", b"OK\r\n"),
+        ):
+            timer = threading.Timer(0.3, client.ask, (command, end))
+            timer.start()
+            waits[name] = longest_wait(node, reads)
+            timer.join()
+    lines = [f"- While {name}: {high:.2f} ms, and {most:.2f} ms at most." for name, (high, most) in waits.items()]
+    text = f"**Pauses.** One client stores {count:,} items and then reads. Its 99.9th percentile by the wall clock:"
+    return "\n".join([text, *lines]), [
+        at_most(f"longest wait in ms while {name}", most, 2) for name, (_, most) in waits.items() if "else" not in name
+    ]
+
+
+@contextmanager
+def service_manager() -> Iterator[list[bytes]]:
+    """Gives nodes a socket like systemd's, and collects what they send to it."""
+    messages: list[bytes] = []
+    with tempfile.TemporaryDirectory() as folder, socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as manager:
+        manager.bind(f"{folder}/notify")
+        os.environ["NOTIFY_SOCKET"] = f"{folder}/notify"
+        reader = threading.Thread(target=lambda: messages.extend(iter(lambda: manager.recv(200), b"")))
+        reader.start()
+        try:
+            yield messages
+        finally:
+            del os.environ["NOTIFY_SOCKET"]
+            manager.sendto(b"", f"{folder}/notify")
+            reader.join()
+
+
+def stopping(options: argparse.Namespace) -> Result:
+    keys = options.items
+    memory = str(keys * SMALL_BYTES // 900_000)
+    with service_manager() as messages, Cluster([1, 0], "-m", memory, "--after-outage", "keep") as cluster:
+        leaving, staying = cluster.nodes
+        fill(leaving, keys, 100)
+        count, size = items(leaving), leaving.resident_bytes()
+        # The other node gets keys only once the first one stops.
+        staying.verb("rebalance pause")
+        staying.verb("weight n1 1")
+        staying.verb("drain n0")
+        staying.verb("rebalance resume")
+        start = time.monotonic()
+        leaving.process.send_signal(signal.SIGTERM)
+        leaving.process.wait(3_600)
+        seconds, kept = time.monotonic() - start, items(staying)
+    extensions = sum(message.startswith(b"EXTEND_TIMEOUT_USEC") for message in messages)
+    text = f"""**Stop.** A member with {count:,} small items in {size / 1e9:.1f} GB gets SIGTERM, with the default
+        `drain-timeout` and a socket like systemd's. It asks for more time {extensions} times and ends after
+        {seconds:.0f} s. The other member then has {kept:,} items."""
+    return text, [at_least("share of the items that a stop keeps", kept / count, 0.99)]
+
+
+def is_balanced(node: Node, count: int) -> bool:
+    if sum(member["in_ring"] for member in node.verb("members")["members"]) < count:
+        return False
+    plan = node.verb("rebalance")
+    return not plan["hand_offs"] and plan["remaining_share"] == 0
+
+
+def starting(options: argparse.Namespace) -> Result:
+    with Cluster([1]) as cluster:
+        cluster.weights += [1] * (options.nodes - 1)
+        start, first = time.monotonic(), cluster.nodes[0]
+        flags = ["-t", "1", "-m", "64", "--peer-listen", "127.0.0.1:0", "--join", first.peer]
+
+        def join(number: int) -> Node:
+            return Node(*flags, "--node-name", f"n{number}", "--data-dir", str(cluster.directory / f"n{number}"))
+
+        # A node ends with the thread that has started it, so the threads must outlive the wait.
+        with ThreadPoolExecutor(options.nodes) as pool:
+            cluster.nodes += pool.map(join, range(1, options.nodes))
+            wait_until(lambda: is_balanced(first, options.nodes), "the cluster is balanced", 300)
+            seconds = time.monotonic() - start
+    text = f"""**Start.** {options.nodes - 1} empty nodes are started at once, and join another one. All of them share
+        this machine's cores. The cluster is balanced after {seconds:.1f} s."""
+    return text, [at_most(f"seconds until {options.nodes} empty nodes are balanced", seconds, 10)]
+
+
+PLAYS = {"restart": restarting, "pauses": pausing, "stop": stopping, "start": starting}
+
+
+def main() -> None:
+    parser = cluster_arguments(__doc__.splitlines()[0])
+    parser.add_argument("--plays", nargs="+", choices=list(PLAYS), default=list(PLAYS), help="what to measure")
+    parser.add_argument("--restart-gigabytes", type=float, default=8, help="the items of the node that restarts")
+    parser.add_argument("--items", type=int, default=30_000_000, help="the small items of the other large nodes")
+    parser.add_argument("--nodes", type=int, default=30, help="the size of the cluster that starts")
+    options = parser.parse_args()
+    blocks, verdicts = [], []
+    for name in options.plays:
+        progress(name)
+        text, found = PLAYS[name](options)
+        print(" ".join(text.split()))
+        head, _, rest = text.partition("\n- ")
+        blocks += [head, rest and f"- {rest}"]
+        verdicts += found
+    write_page(options, "Large nodes", ["Every node has one thread.", *blocks], verdicts)
+    conclude("large_node", options, {}, verdicts)
+
+
+if __name__ == "__main__":
+    main()
