@@ -8,8 +8,8 @@ public import Primitives
 
 /// A sweep for items under flushed prefixes.
 struct FlushSweep {
-    /// Index buckets per step, about 500 items; the shard is locked during a step.
-    static let bucketsPerStep = 96
+    /// Index buckets per step, about 150 items; the shard is locked during a step.
+    static let bucketsPerStep = 32
     /// The pause after a sweep, as a multiple of the sweep's duration.
     ///
     /// This limits sweeps to 5 % of the event loop's time.
@@ -133,7 +133,10 @@ extension Store {
             return false
         }
         let end = min(index.bucketCount, bucket + FlushSweep.bucketsPerStep)
-        for number in bucket..<end { removeFlushed(from: number) }
+        for number in bucket..<end {
+            prefetch(bucket: number + Self.scanLead)
+            removeFlushed(from: number)
+        }
         // Index growth cannot hide items from the sweep, because they only move to later buckets.
         guard end >= index.bucketCount else {
             flushSweep.bucket = end
