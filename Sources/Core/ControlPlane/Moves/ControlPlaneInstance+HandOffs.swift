@@ -129,7 +129,9 @@ extension ControlPlaneInstance {
             alive.contains(member) && !scheduler.isPaused(member, at: now)
         }
         // Every hand-off scans both nodes, so a crossing's cells are not cut into smaller ones.
-        let part = topology.crossing?.hasBegun == true ? 1 : scheduler.part
+        let isDrain = rebalancing.transfers.first?.isDrain == true
+        let part =
+            topology.crossing?.hasBegun == true ? 1 : isDrain ? scheduler.part : scheduler.largePart
         // Balance request load only after every member owns its fair share of the keys.
         let next =
             rebalancing.isDone

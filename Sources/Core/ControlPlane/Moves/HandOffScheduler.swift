@@ -38,6 +38,8 @@ struct HandOffScheduler: Sendable {
     private var plan: (for: Basis, needed: Rebalancing)?
     /// The maximum share of the ring that the next hand-off moves.
     private(set) var part = Self.parts.first
+    /// The same while no member drains, so that no stop waits for a first hand-off to complete.
+    var largePart: Double { min(0.5, 5 * part) }
     /// Rebalancing waits until this time, because a lost member may come back.
     private(set) var returnEnd = Instant(nanoseconds: .min)
     private var news: [(report: HandOffReport, at: Instant)] = []
