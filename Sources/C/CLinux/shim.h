@@ -160,6 +160,12 @@ static inline int kiln_allocate(int descriptor, long offset, long count) {
     return syscall(SYS_fallocate, descriptor, 0, offset, count) == 0 ? 0 : errno;
 }
 
+/// Makes reads and writes of a file direct (O_DIRECT) and blocking; returns 0 or an errno.
+static inline int kiln_bypass_page_cache(int descriptor) {
+    fcntl(descriptor, F_SETFL, 0);
+    return fcntl(descriptor, F_SETFL, __O_DIRECT) == 0 ? 0 : errno;
+}
+
 /// Allocates `count` bytes at `offset` without changing the file's length (FALLOC_FL_KEEP_SIZE).
 ///
 /// Returns 0 or the error number.

@@ -23,6 +23,9 @@ struct ChangedKeys {
     /// The oldest key in the queue.
     var next: [UInt8]? { first < queue.count ? queue[first] : nil }
 
+    /// All keys in the queue, oldest first.
+    var all: ArraySlice<[UInt8]> { queue[first...] }
+
     /// Removes ``next`` from the queue.
     mutating func removeNext() {
         known.remove(queue[first])

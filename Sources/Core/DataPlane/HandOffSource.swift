@@ -59,6 +59,8 @@ public struct HandOffSource: Sendable {
         /// True if the position belongs to the scan for hot items.
         var isHot: Bool
         var keys: [[UInt8]] = []
+        /// True if the message has ended at a value that is being read from flash.
+        var awaitsFlash = false
     }
 
     /// The hand-off ID.
@@ -266,7 +268,7 @@ public struct HandOffSource: Sendable {
         if elements.count == 0 {
             writer.truncate(to: start)
             number -= 1
-            if !isScanned && canScan { return .unfinished }
+            if !isScanned && canScan && !message.awaitsFlash { return .unfinished }
             guard backlog.changed.isEmpty, let fences, sentFences == fences.count + 1 else {
                 let silence = now.nanoseconds - lastMessage.nanoseconds
                 return silence >= Self.keepaliveNanoseconds
@@ -335,6 +337,7 @@ public struct HandOffSource: Sendable {
         at now: Instant, until end: Int, _ writer: inout ByteWriter, _ message: inout Sent
     ) {
         while let key = keys.next, hasRoom(after: writer.count, until: end) {
+            if store.awaitsValue(ofFirst: keys.all, at: now) { return message.awaitsFlash = true }
             let hash = KeyHash(of: key.span.bytes)
             if let item = store.find(key.span.bytes, hash: hash, at: now, notBefore: .lowest) {
                 // A large item gets a message of its own.
@@ -360,7 +363,8 @@ public struct HandOffSource: Sendable {
             store.visit(bucket: next, frequency: Self.hotFrequency, at: now) { item in
                 let key = item.keyBytes
                 let hash = KeyHash(of: key.bytes)
-                guard item.valueBytes.count <= Self.largeBytes, arcs.contains(key.bytes, hash),
+                guard !item.isOnFlash, item.valueBytes.count <= Self.largeBytes,
+                    arcs.contains(key.bytes, hash),
                     backlog.changed.isEmpty || !backlog.changed.contains(Array(key)),
                     hot.insert(hash.value).inserted
                 else { return }
@@ -390,7 +394,7 @@ public struct HandOffSource: Sendable {
             guard arcs.contains(key.bytes, hash), hot.isEmpty || !hot.contains(hash.value),
                 changed.isEmpty || !changed.contains(Array(key))
             else { return true }
-            if item.valueBytes.count > Self.largeBytes {
+            if item.isOnFlash || item.valueBytes.count > Self.largeBytes {
                 backlog.large.insert(Array(key))
                 return true
             }

@@ -35,8 +35,10 @@ extension NearFetch {
             grant.nanosecondsLeft = attributes.expiry.nanosecondsLeft(at: now.instant)
             grant.valueCount = shard.store.valueCount(of: item)
             grant.hasBinaryKey = attributes.state.contains(.binaryKey)
-            // Only the owner tracks fill leases.
-            guard !attributes.state.isLeased else { return grant.refusal = .changing }
+            // Only the owner tracks fill leases, and a value on flash may turn out to be lost.
+            guard !attributes.state.isLeased, !item.isOnFlash else {
+                return grant.refusal = .changing
+            }
             guard grant.valueCount <= RegionShape.valueLimit else {
                 return grant.refusal = .tooLarge
             }

@@ -60,6 +60,12 @@ public struct ReplyBuffer: ~Copyable {
 
     /// The total size of the values in ``splices``.
     public private(set) var splicedCount = 0
+    /// The value that the last reply lacks, which the caller must take before the next command.
+    public var gap: ValueGap?
+
+    /// True if there is a ``gap``.
+    @inlinable @inline(__always)
+    public var hasGap: Bool { if case .some = gap { true } else { false } }
 
     /// Creates an empty buffer with room for `capacity` bytes.
     public init(capacity: Int) {

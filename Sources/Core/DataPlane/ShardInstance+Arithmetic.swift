@@ -111,7 +111,10 @@ extension ShardInstance {
             return .notNumeric
         }
         guard compareCAS == 0 || compareCAS == attributes.cas else { return .otherCAS }
-        guard let number = StoredNumber.read(store.value(of: item)) else { return .notNumeric }
+        // Numbers never go to flash.
+        guard !item.isOnFlash, let number = StoredNumber.read(store.value(of: item)) else {
+            return .notNumeric
+        }
         let sum: UInt64
         if increments {
             counters.incrHits &+= 1

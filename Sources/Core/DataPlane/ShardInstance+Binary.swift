@@ -56,7 +56,7 @@ extension ShardInstance {
         counters.cmdGet &+= 1
         counters.getHits &+= 1
         append(found, head, key, &reply)
-        return CommandResult(.hit, valueCount: found.value.count)
+        return CommandResult(.hit, valueCount: found.valueCount)
     }
 
     /// Looks up an item, treating the empty placeholder (stub) of a key being filled as a miss.
@@ -77,11 +77,15 @@ extension ShardInstance {
     private mutating func append(
         _ found: RetrievedItem, _ head: BinaryHead, _ key: RawSpan, _ reply: inout ReplyBuffer
     ) {
-        let count = found.value.count
+        let (count, start) = (found.valueCount, reply.count)
         head.appendHit(
             flags: found.flags, cas: store.attributes(of: found.item).cas, key: key,
             valueCount: count, to: &reply.bytes)
-        if count < ReplyBuffer.spliceBytes {
+        if found.isOnFlash {
+            reply.leaveGap(for: found.item, from: start, endsLine: false) {
+                head.appendMiss(key: key, to: &$0)
+            }
+        } else if count < ReplyBuffer.spliceBytes {
             reply.bytes.append(found.value.bytes)
         } else {
             reply.splice(store.pin(found.item), shard: index)
@@ -108,7 +112,7 @@ extension ShardInstance {
                 flags: found.flags, cas: attributes.cas, key: key, valueCount: 0, to: &reply.bytes)
         }
         changeExpiry(of: found.item, attributes, command.exptime, key, hash, now)
-        return CommandResult(.hit, valueCount: found.value.count)
+        return CommandResult(.hit, valueCount: found.valueCount)
     }
 
     private mutating func delete(

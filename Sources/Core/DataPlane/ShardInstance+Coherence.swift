@@ -28,6 +28,8 @@ extension ShardInstance {
         // Never copy an item that is stale or being filled, because only the owner tracks fill
         // leases.
         guard !attributes.state.isLeased else { return nil }
+        // The holder forwards its read too, which brings the value back from flash.
+        guard !item.isOnFlash else { return nil }
         let loan = rounds.lend(hash, at: now)
         guard loan != nil || rounds.keep(hash, by: holder, session: fetch.session) else {
             return nil
@@ -253,7 +255,7 @@ extension ShardInstance {
         let result = retrieve(
             verb, key: key, hash: hash, exptime: 0, at: Moment(now, notBefore: .lowest),
             reply: &reply)
-        if result.outcome == .hit { return true }
+        if result.outcome == .hit && !reply.giveUpGap() { return true }
         // The copy was evicted or has expired.
         remoteCopies.forget(hash)
         return false
@@ -261,7 +263,9 @@ extension ShardInstance {
 
     /// Returns true if a key's copy is still in storage, and otherwise stops tracking the copy.
     public mutating func hasCopyItem(_ key: RawSpan, _ hash: KeyHash, at now: Instant) -> Bool {
-        if store.find(key, hash: hash, at: now, notBefore: .lowest) != nil { return true }
+        if store.find(key, hash: hash, at: now, notBefore: .lowest)?.isOnFlash == false {
+            return true
+        }
         remoteCopies.forget(hash)
         return false
     }

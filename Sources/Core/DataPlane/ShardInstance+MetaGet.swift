@@ -29,8 +29,8 @@ private struct MetaGetSubject {
 extension ShardInstance {
     /// Answers a plain `mg` whose only flag is `v`.
     ///
-    /// - Returns: A hit or a miss. If the reply must show the item's lease state, this appends
-    ///   nothing and returns nil, and the caller must use ``execute``.
+    /// - Returns: A hit or a miss. If the reply must show the item's lease state or wait for
+    ///   flash, this appends nothing and returns nil, and the caller must use ``execute``.
     public mutating func retrieveMeta(
         key: RawSpan, hash: KeyHash, at now: Moment, reply: inout ReplyBuffer
     ) -> CommandResult? {
@@ -42,7 +42,7 @@ extension ShardInstance {
             reply.bytes.append("EN\r\n")
             return .miss
         }
-        guard found.state.isEmpty else { return nil }
+        guard found.state.isEmpty, !found.isOnFlash else { return nil }
         if watching.contains(.fetchers) { noteFetch(of: found.item, key, hash, now) }
         counters.cmdGet &+= 1
         counters.getHits &+= 1
@@ -166,9 +166,15 @@ extension ShardInstance {
     ) {
         counters.cmdGet &+= 1
         counters.getMisses &+= 1
+        Self.appendMiss(command, line, key, to: &reply.bytes)
+    }
+
+    private static func appendMiss(
+        _ command: Command, _ line: RawSpan, _ key: RawSpan, to output: inout ByteWriter
+    ) {
         guard !command.meta.isQuiet else { return }
-        reply.bytes.append(ReplyText.metaMiss)
-        MetaReply.finish(command, line, key, to: &reply.bytes)
+        output.append(ReplyText.metaMiss)
+        MetaReply.finish(command, line, key, to: &output)
     }
 
     private mutating func countHit(_ subject: MetaGetSubject) {
@@ -188,7 +194,7 @@ extension ShardInstance {
     ) {
         // A client that sends the item's current CAS already has the value.
         let isKnown = command.meta.has("C") && command.meta.compareCAS == subject.attributes.cas
-        let sendsValue = command.meta.has("v") && !isKnown
+        let (sendsValue, start) = (command.meta.has("v") && !isKnown, reply.count)
         if sendsValue {
             reply.bytes.append(ReplyText.metaValue)
             reply.bytes.append(decimal: UInt64(subject.valueCount))
@@ -210,7 +216,11 @@ extension ShardInstance {
         }
         reply.bytes.append(ReplyText.lineEnd)
         guard sendsValue else { return }
-        if let item = subject.item { appendValue(of: item, subject.valueCount, &reply) }
+        if let item = subject.item, item.isOnFlash {
+            reply.leaveGap(for: item, from: start) { Self.appendMiss(command, line, key, to: &$0) }
+        } else if let item = subject.item {
+            appendValue(of: item, subject.valueCount, &reply)
+        }
         reply.bytes.append(ReplyText.lineEnd)
     }
 

@@ -40,7 +40,7 @@ extension ShardInstance {
             changeExpiry(of: found.item, attributes, exptime, key, hash, now)
             didChange(key, hash, now)
         }
-        return CommandResult(.hit, valueCount: found.value.count)
+        return CommandResult(.hit, valueCount: found.valueCount)
     }
 
     /// Appends a hit for a key that a command has just found, without counting the request again.
@@ -58,6 +58,7 @@ extension ShardInstance {
     private mutating func appendItem(
         _ found: RetrievedItem, key: RawSpan, showsCAS: Bool, reply: inout ReplyBuffer
     ) {
+        if found.isOnFlash { return Self.appendGap(found, key, showsCAS: showsCAS, &reply) }
         let count = found.value.count
         let copies = count < ReplyBuffer.spliceBytes
         reply.bytes.reserve(key.byteCount &+ Self.retrievalOverhead &+ (copies ? count : 0))
@@ -69,6 +70,19 @@ extension ShardInstance {
             reply.splice(store.pin(found.item), shard: index)
         }
         reply.bytes.appendReserved(word: ReplyWord.lineEnd, length: 2)
+    }
+
+    @inline(never)
+    private static func appendGap(
+        _ found: RetrievedItem, _ key: RawSpan, showsCAS: Bool, _ reply: inout ReplyBuffer
+    ) {
+        let start = reply.count
+        reply.bytes.reserve(key.byteCount &+ retrievalOverhead)
+        reply.bytes.appendValueLine(
+            key, flags: found.flags, count: found.valueCount,
+            cas: showsCAS ? found.item.attributes.cas : nil)
+        reply.leaveGap(for: found.item, from: start)
+        reply.bytes.append(ReplyText.lineEnd)
     }
 
     @inline(never)

@@ -193,13 +193,15 @@ extension ClusterRouter {
         let (start, identifier) = (request.start, request.identifier)
         let isAnswered = request.refusal == nil && !request.isDeferred
         let isSlowed = request.isSlowed && isAnswered
+        let count = reply.count
         let pins = request.finish(text, epoch: forwarder.epoch, at: now.instant, into: &reply)
         if !pins.isEmpty { host.unpin(pins) }
-        if isCareful && !backups.held.current.isEmpty {
-            guard isAnswered else { return backups.held.current.removeAll() }
+        // A reply that is too large has just been replaced by a refusal, which has no gaps.
+        if !values.current.isEmpty && reply.count != count { values.current.removeAll() }
+        if mustHold {
+            guard isAnswered else { return forgetAwaited() }
             let frame = host.take(from: start, of: &reply)
-            return backups.held.add(
-                .frame(connection, identifier: identifier, frame), at: now.instant)
+            return hold(.frame(connection, identifier: identifier, frame), base: reply.count)
         }
         // Only replies to writes are delayed, and those never reference values in a shard.
         guard isSlowed, reply.splices.isEmpty else { return }
@@ -209,7 +211,7 @@ extension ClusterRouter {
 
     /// Discards the request being executed after its link closed; returns false if there is none.
     public mutating func abandonRequest() -> Bool {
-        backups.held.current.removeAll()
+        forgetAwaited()
         return served.take() != nil
     }
 
@@ -221,6 +223,7 @@ extension ClusterRouter {
         case .results(let results): for result in results { complete(result) }
         case .fillOver(let hash): fills.endings.note(hash)
         case .backups: backups.wake()
+        case .value(let result): take(result)
         }
     }
 
@@ -239,14 +242,8 @@ extension ClusterRouter {
     }
 
     mutating func complete(_ result: DeferredResult) {
-        if let change = result.awaited {
-            // A peer's request may be waiting for changes too.
-            let others = backups.held.current
-            backups.held.current = []
-            expect(change)
-            backups.held.add(.deferred(result), at: now.instant)
-            return backups.held.current = others
-        }
+        if let gap = result.gap { return hold(result, for: gap) }
+        if let change = result.awaited { return hold(.deferred(result), until: [change]) }
         let (host, reply) = (host, deferred.finish(result, &forwarder))
         reviewCare()
         guard let reply, let grant = result.grant else { return }

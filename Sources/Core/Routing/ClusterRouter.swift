@@ -16,6 +16,7 @@
 //     LoopFills         fill leases, and the reads that wait for them
 //     LoopHandOffs      incoming and outgoing arcs
 //     LoopBackups       the backups of chosen keys, and the replies that wait for them
+//     AwaitedValues     the replies that wait for values from flash
 //     RouterRestart     this node's restart in place; `LinkHold` holds requests during another's
 public import Coherence
 internal import DataPlane
@@ -40,6 +41,7 @@ public struct ClusterRouter: ~Copyable {
     var fills: LoopFills
     var handOffs: LoopHandOffs
     var backups = LoopBackups()
+    var values = AwaitedValues()
     var outages: LoopOutages
     var restart = RouterRestart()
     @usableFromInline var barrier = FlushBarrier()
@@ -75,7 +77,10 @@ public struct ClusterRouter: ~Copyable {
     /// On a standalone node this becomes true only once a connection needs a reply queue.
     public internal(set) var isActive: Bool
     /// True if writes wait until the copies of their key are invalidated; only tests turn this off.
-    public var waitsForCopies = true
+    public var waitsForCopies: Bool {
+        get { deferred.waitsForCopies }
+        set { deferred.waitsForCopies = newValue }
+    }
 
     /// Creates the router of an event loop, with no routing table, links or connections.
     ///
@@ -193,6 +198,7 @@ public struct ClusterRouter: ~Copyable {
             deferred.tellHolders(&forwarder)
         }
         if fills.waitMilliseconds != nil { fills.finishTurn(at: now, hasRoom: hasRoom, &forwarder) }
+        if !values.isEmpty { endOverdueValues() }
         if restart.isBusy { restart.step(host, &forwarder) }
         guard gate != nil else { return }
         if isCareful { finishBackupTurn() }
@@ -222,6 +228,7 @@ public struct ClusterRouter: ~Copyable {
         if forwarder.outages.isWatching { wait = min(wait, LinkWatch.checkMilliseconds) }
         if let due = restart.waitMilliseconds(forwarder) { wait = min(wait, due) }
         if let due = outages.waitMilliseconds(forwarder) { wait = min(wait, due) }
+        if !values.isEmpty { wait = min(wait, AwaitedValues.stepMilliseconds) }
         if deferred.isWaiting { wait = min(wait, DeferredCommands.stepMilliseconds) }
         let due = min(
             copies.renewalDue ?? Waits.never, forwarder.waits.nextEnd, forwarder.links.nextReview)

@@ -54,7 +54,8 @@ extension ClusterRouter {
         }
         for queue in replies.connections.queues {
             let (number, read) = (queue.pointee.number, fills.reads.read(of: queue.pointee.number))
-            let held = backups.held.requests(since: Waits.never).filter { $0.connection == number }
+            let held = (backups.held.requests(since: Waits.never) + values.requests)
+                .filter { $0.connection == number }
                 .map(\.slot)
             // Allow extra time: a request made just before the deadline may be held, then sent, and
             // its reply may wait for a backup.

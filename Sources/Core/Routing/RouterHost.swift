@@ -3,7 +3,7 @@ public import Coherence
 public import DataPlane
 public import Placement
 public import Primitives
-internal import Storage
+public import Storage
 
 /// A node's shards, with exclusive access for one event loop at a time.
 public protocol ShardSet {
@@ -36,6 +36,8 @@ public protocol RouterHost: AnyObject, ShardSet, SharedHandOffProgress {
     var leaseCells: LeaseCells? { get }
     /// False if hot key copying is disabled, so the node neither holds nor provides copies.
     var copiesHotKeys: Bool { get }
+    /// The node's log of values on flash, or nil if it has none.
+    var flash: (any FlashDevice)? { get }
     /// The node's shared memory, or nil if it shares none.
     var near: (any NearHost)? { get }
 
@@ -102,6 +104,8 @@ public enum RouterMail: Sendable {
     case fillOver(KeyHash)
     /// The loop has changes to send to the backup node, or replies that it has confirmed.
     case backups
+    /// A read from flash has ended; the device sends this.
+    case value(FlashResult)
 }
 
 extension ShardSet {
@@ -146,6 +150,9 @@ extension RouterHost {
     /// By default a host does not count its requests.
     public var servedRequests: UInt64? { nil }
 
+    /// By default a host has no flash.
+    public var flash: (any FlashDevice)? { nil }
+
     /// Updates the read sessions' clock to `now`, and then calls `body` with the sessions.
     func useSessions<Result: Sendable>(
         at now: Instant, _ body: (inout ReadSessions) -> Result
@@ -160,6 +167,7 @@ extension RouterHost {
 extension ShardInstance {
     /// Empties `output` and returns its contents as plain bytes, releasing this shard's pins.
     mutating func takeFlat(_ output: inout ReplyBuffer) -> [UInt8] {
+        output.giveUpGap()
         let flat = output.flat
         for splice in output.splices { unpin(splice.value.token) }
         output.removeAll()

@@ -49,6 +49,8 @@ struct EvictionBalance {
     /// At 0 and below, eviction goes by recency alone.
     private(set) var level = 2.0
     private(set) var clock = GhostClock()
+    /// The number of runs and segments that eviction has skipped in a row.
+    var spared = 0
     /// The exact readings of ``clock``.
     private var evicted = (fresh: 0.0, main: 0.0)
     /// Moving averages of the size of evicted items, and of the share of main items that were read.

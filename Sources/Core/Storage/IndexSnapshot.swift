@@ -81,6 +81,7 @@ extension Store {
             counts.slots += Int(known.runCount)
             counts.liveBytes += known.liveBytes
             usedBytes += Int(known.usedBytes)
+            if known.holdsReferences { flash.references += Int(known.liveItems) }
             let entry = OpenSegment(slot: slot, ttlClass: known.ttlClass, isMain: known.isMain)
             if known.state == .sealed {
                 queues.insert(slot)

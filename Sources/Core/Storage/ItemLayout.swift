@@ -4,8 +4,8 @@
 //   0  UInt64  version (63 bits), top bit: read at least once since it was stored
 //   8  UInt32  seconds since the node started when last read (28 bits), lease state (top 4 bits)
 //  12  UInt8   key length     13  UInt8  options     14  UInt16  value length (low 16 bits)
-//  16  [flags 4] [expiry 4] [value length, high bits 4] [client CAS 8] [fence 8], each if its
-//      option is set
+//  16  [flags 4] [expiry 4] [value length, high bits 4] [client CAS 8] [fence 8]
+//      [place on flash 16], each if its option is set
 //      key, value, padding to 4 bytes
 //
 // Segcache (Yang et al., NSDI 2021, section 4.4) shares metadata between neighbours in the same
@@ -27,14 +27,17 @@ struct ItemOptions: OptionSet {
     /// The value is still being received, so the index does not point to the item yet.
     static let pending = ItemOptions(rawValue: 64)
 
-    static let layout: ItemOptions = [.flags, .expiry, .long, .clientCAS, .fence]
+    /// The value was written to flash; see ItemLayout+Flash.swift.
+    static let place = ItemOptions(rawValue: 128)
+
+    static let layout: ItemOptions = [.flags, .expiry, .long, .clientCAS, .fence, .place]
 
     /// Bytes of the optional fields.
     @inline(__always)
     var fieldBytes: Int {
         let bits = Int(rawValue)
         return 4 &* ((bits & 1) &+ (bits >> 1 & 1) &+ (bits >> 2 & 1))
-            &+ 8 &* ((bits >> 3 & 1) &+ (bits >> 4 & 1))
+            &+ (bits & 8) &+ (bits >> 1 & 8) &+ (bits >> 3 & 16)
     }
 }
 
@@ -119,7 +122,7 @@ struct ItemLayout {
     /// Returns the size of an unvalidated item; nil if it is malformed or does not fit in `room`.
     func bytes(within room: Int) -> Int? {
         guard room >= Self.smallestBytes, keyCount > 0,
-            options.isSubset(of: ItemOptions.layout.union([.dead, .pending])),
+
             Self.headerBytes + options.fieldBytes <= room
         else { return nil }
         let bytes = bytes

@@ -106,8 +106,10 @@ public struct LastingHeader {
     /// Increase it whenever any of them changes.
     public static let layout: UInt64 = 2
 
+    /// The layout of memory that has been used with flash, whose items may have one more field.
+    public static let flashLayout: UInt64 = 3
     /// The layouts whose saved items can be loaded; in layout 1, slots are whole segments.
-    public static let savedLayouts = 1...layout
+    public static let savedLayouts = 1...flashLayout
 
     /// "KILNMEM" and a newline, so that the file is easy to recognize.
     public static let magic: UInt64 = 0x0A4D_454D_4E4C_494B
@@ -123,6 +125,8 @@ public struct LastingHeader {
         // The following words change while the process runs.
         case limitBytes = 16
         case sinceBoot, date, slotEnd, cluster, bootID, flushDue, isMarked
+        // These are 0 in memory that was never used with flash.
+        case flashFile, flashStart, flashHead
     }
 
     private let words: UnsafeMutablePointer<UInt64>
@@ -191,6 +195,32 @@ public struct LastingHeader {
         }
     }
 
+    /// Returns the log that the references in this memory belong to, if it is in this file.
+    public func flashLog(in file: UInt64, capacity: UInt64) -> FlashLog? {
+        guard file == self[.flashFile] else { return nil }
+        return FlashLog(capacity: capacity, start: self[.flashStart], head: self[.flashHead])
+    }
+
+    /// Begins a log in another file, so that all earlier references are lost for good.
+    ///
+    /// - Precondition: `file`, the file's random identity, is above 1.
+    public func beginFlashLog(in file: UInt64, capacity: UInt64) -> FlashLog {
+        let log = FlashLog(capacity: capacity, after: self[.flashHead])
+        (self[.flashStart], self[.flashHead]) = (log.start, log.head)
+        (self[.flashFile], self[.layout]) = (file, Self.flashLayout)
+        self[.checksum] = checksum
+        return log
+    }
+
+    /// True if the last process that used this memory had a log.
+    public var hasFlashLog: Bool { self[.flashFile] > 1 }
+
+    /// Records that the node runs without its log, whose references therefore miss changes.
+    public func leaveFlashLog() { self[.flashFile] = min(self[.flashFile], 1) }
+
+    /// Records the log's head, which must happen before an item refers to the newest value.
+    public func record(flashHead: UInt64) { self[.flashHead] = flashHead }
+
     /// True if ``begin(_:secret:origin:_:)`` has never completed on this memory.
     public var isNew: Bool { self[.checksum] == 0 }
 
@@ -198,7 +228,7 @@ public struct LastingHeader {
     public func begin(
         _ shape: LastingShape, secret: UInt64, origin: Int64, _ clocks: MachineClocks
     ) {
-        self[.layout] = Self.layout
+        self[.layout] = self[.flashFile] == 0 ? Self.layout : Self.flashLayout
         self[.segmentBytes] = UInt64(shape.segmentBytes)
         self[.slotBytes] = UInt64(shape.geometry.slotBytes)
         self[.slotCount] = UInt64(shape.slotCount)
@@ -253,7 +283,7 @@ public struct LastingHeader {
         isVolatile: Bool = false, _ clocks: MachineClocks
     ) throws(LastingRefusal) -> Int64 {
         guard self[.magic] == Self.magic else { throw .foreign }
-        guard self[.layout] == Self.layout || isCopy && Self.savedLayouts.contains(self[.layout])
+        guard (isCopy ? Self.savedLayouts : Self.layout...Self.flashLayout).contains(self[.layout])
         else { throw .otherLayout(self[.layout]) }
         guard self[.checksum] == checksum,
             SegmentGeometry.isValid(Int(truncatingIfNeeded: self[.segmentBytes]))

@@ -49,6 +49,9 @@ struct SegmentInfo {
     /// True if the segment is the run of one large item.
     var isRun: Bool { sizeClass != 0 }
 
+    /// True if the segment's items are references to values on flash.
+    var holdsReferences: Bool { ttlClass == TTLClass.references }
+
     /// The mean size of the live items.
     var meanBytes: Int { liveBytes / max(1, Int(liveItems)) }
 
@@ -72,6 +75,8 @@ struct SegmentInfo {
 enum TTLClass {
     /// Class 0 never expires; the others cover up to 2^30 seconds, with four classes per doubling.
     static let count = 128
+    /// The class of references to values on flash, whatever their expiry.
+    static let references = count - 1
 
     static func of(_ expiry: Expiry, nowTick: Int64) -> Int {
         guard expiry.tick != 0 else { return 0 }
@@ -79,7 +84,7 @@ enum TTLClass {
         let log = 63 - seconds.leadingZeroBitCount
         let fraction =
             log >= 2 ? Int(seconds >> Int64(log - 2)) & 3 : Int(seconds << Int64(2 - log)) & 3
-        return min(count - 1, 1 + log * 4 + fraction)
+        return min(references - 1, 1 + log * 4 + fraction)
     }
 }
 

@@ -37,6 +37,8 @@ struct SegmentQueues {
     private var occupied = BitSet512()
     /// The number of slots in main segments.
     private(set) var mainSlots = 0
+    /// The number of slots in segments of references.
+    private(set) var referenceSlots = 0
 
     init(_ table: SegmentTable) { self.table = table }
 
@@ -68,6 +70,7 @@ struct SegmentQueues {
         link(slot, next, in: queue)
         occupied[queue] = true
         if info.pointee.isMain { mainSlots += Int(info.pointee.runCount) }
+        if info.pointee.holdsReferences { referenceSlots += Int(info.pointee.runCount) }
     }
 
     mutating func remove(_ slot: UInt32) {
@@ -75,6 +78,7 @@ struct SegmentQueues {
         link(info.previous, info.next, in: info.queue)
         occupied[info.queue] = ends[info.queue].head != 0
         if info.isMain { mainSlots -= Int(info.runCount) }
+        if info.holdsReferences { referenceSlots -= Int(info.runCount) }
     }
 
     private mutating func link(_ first: UInt32, _ second: UInt32, in queue: Int) {

@@ -18,7 +18,7 @@ extension Store {
             freeEnded(slot, bytes: Self.endingBytes)
             return true
         }
-        if clearSampled(at: now) { return true }
+        if sweepLostReferences(at: now) || clearSampled(at: now) { return true }
         // Do not sweep while loading, because flushed items may still arrive from disk.
         let isSweeping = reopening == nil && sweepFlushed(at: now)
         let isOvercommitted = source.isOvercommitted()
@@ -83,7 +83,7 @@ extension Store {
     }
 
     /// The bytes of a segment whose items one call of ``maintain(at:)`` removes.
-    private static let endingBytes = 32 << 10
+    static let endingBytes = 16 << 10
 
     /// Removes the items in the next `bytes` of an ended segment, and frees it after the last.
     private mutating func freeEnded(_ slot: UInt32, bytes: Int) {

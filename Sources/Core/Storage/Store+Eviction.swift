@@ -15,6 +15,7 @@ extension Store {
     /// Evicts the least valuable items of one segment; false if there is nothing to evict.
     mutating func evict(at now: Instant) -> Bool {
         if dropUnread() { return true }
+        if queues.referenceSlots * 2 > counts.slots && evictReferences(at: now) { return true }
         // Skip pinned segments, inspecting each only once.
         let end = nextSequence
         while let slot = nextToWeigh(before: end) {
@@ -25,16 +26,18 @@ extension Store {
             if info(slot).pointee.isRun { weighRun(slot, at: now) } else { weigh(slot, at: now) }
             return true
         }
-        return sealForEviction() || dropArrival()
+        return sealForEviction() || dropArrival() || evictReferences(at: now)
     }
 
     /// Returns the next segment to evict, considering only sequence numbers below `end`.
     private func nextToWeigh(before end: UInt64) -> UInt32? {
         var (best, highest) = (UInt32?.none, -Double.infinity)
-        let meanBytes = counts.liveBytes / max(1, index.itemCount)
+        let meanBytes =
+            (counts.liveBytes - min(counts.liveBytes, queues.referenceSlots << slotShift))
+            / max(1, index.itemCount - flash.references)
         queues.forEachHead { slot in
             let known = info(slot).pointee
-            guard known.sequence < end else { return }
+            guard known.sequence < end, !known.holdsReferences else { return }
             let urgency = balance.urgency(
                 age: Int(end - known.sequence), isMain: known.isMain,
                 itemBytes: known.meanBytes, meanBytes: meanBytes, memoryBytes: heldBytes)
@@ -78,16 +81,15 @@ extension Store {
                 return store.bury(item.layout, at: item.position)
             }
             store.recordPass(known, read: min(1, frequency))
-            if frequency > 0 && store.spared < Self.spareLimitInARow {
+            if frequency > 0 && store.balance.spared < Self.spareLimitInARow {
                 Index.setFrequency(item.word, known.isMain ? frequency / 2 : 0)
                 return store.spare(slot)
             }
-            store.spared = 0
+            store.balance.spared = 0
             store.counts.merges &+= 1
             store.balance.recordEvictions(
                 1, bytes: known.liveBytes, isMain: known.isMain, memoryBytes: store.heldBytes)
-            store.evicted(item.layout, frequency: frequency, at: now)
-            store.index.bury(item.word, isMain: known.isMain, at: store.balance.clock)
+            store.drop(item, isMain: known.isMain, at: now)
             store.bury(item.layout, at: item.position)
         }
     }
@@ -106,8 +108,10 @@ extension Store {
         // Do not recycle new items, because those that are read only once would displace unread
         // ones.
         let isRecyclable = known.isMain && known.meanBytes >= Self.recycledItemBytes
-        if isRecyclable && choice.isFull && spared < Self.recyclingsInARow { return recycle(slot) }
-        spared = 0
+        if isRecyclable && choice.isFull && balance.spared < Self.recyclingsInARow {
+            return recycle(slot)
+        }
+        balance.spared = 0
         var (read, dropped, droppedBytes) = (0, 0, 0)
         walk(slot) { store, item in
             let (frequency, bytes) = (Index.frequency(item.word), item.layout.bytes)
@@ -121,8 +125,7 @@ extension Store {
                 return store.move(item, to: target, frequency: known.isMain ? frequency / 2 : 0)
             } else {
                 (dropped, droppedBytes) = (dropped &+ 1, droppedBytes &+ bytes)
-                store.evicted(item.layout, frequency: frequency, at: now)
-                store.index.bury(item.word, isMain: known.isMain, at: store.balance.clock)
+                store.drop(item, isMain: known.isMain, at: now)
             }
             store.discard(item)
         }
@@ -153,7 +156,7 @@ extension Store {
 
     /// Moves a segment or run to the end of its main queue.
     private mutating func spare(_ slot: UInt32) {
-        spared += 1
+        balance.spared += 1
         dequeue(slot)
         info(slot).pointee.isMain = true
         enqueue(slot)
@@ -179,6 +182,14 @@ extension Store {
             bytes[rank] += count * stride
         }
         return bytes
+    }
+
+    /// Moves an item's value to flash, or else removes the item from the index.
+    @inline(__always)
+    private mutating func drop(_ item: WalkedItem, isMain: Bool, at now: Instant) {
+        if flash.device != nil && demote(item) { return }
+        evicted(item.layout, frequency: Index.frequency(item.word), at: now)
+        index.bury(item.word, isMain: isMain, at: balance.clock)
     }
 
     /// Counts an eviction, ends the item's snapshot, and logs it if a client is watching.

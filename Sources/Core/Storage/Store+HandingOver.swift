@@ -29,7 +29,7 @@ extension Store {
     }
 
     /// The number of buckets whose items are prefetched ahead of a scan, about 20 items.
-    private static let scanLead = 4
+    static let scanLead = 4
 
     /// Calls `body` with each servable item of consecutive buckets, prefetching ahead.
     ///
@@ -91,9 +91,10 @@ extension Item {
     /// The key's bytes; valid as long as the item.
     public var keyBytes: UnsafeRawBufferPointer { layout.key }
 
-    /// The value's bytes; valid as long as the item.
+    /// The bytes of a value that is not on flash; valid as long as the item.
     public var valueBytes: UnsafeRawBufferPointer {
-        UnsafeRawBufferPointer(start: layout.valueStart, count: layout.valueCount)
+        precondition(!layout.isReference, "the value is on flash")
+        return UnsafeRawBufferPointer(start: layout.valueStart, count: layout.valueCount)
     }
 
     /// True if a client has read the item since it was stored.

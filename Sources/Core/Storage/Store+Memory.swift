@@ -152,6 +152,7 @@ extension Store {
     /// Takes a sealed segment out of its queue.
     mutating func dequeue(_ slot: UInt32) {
         if clearing.ending.slot == slot { clearing.ending = (0, 0) }
+        if flash.swept.slot == slot { flash.swept = (0, 0) }
         if clearing.sweepSlot == slot || clearing.slot == slot || compaction.searchSlot == slot {
             let following = queues.segment(after: slot)
             let next = following == slot ? 0 : following
@@ -179,9 +180,20 @@ extension Store {
     /// Returns `count` adjacent slots, taken from the pool or freed by compaction or eviction.
     private mutating func takeSlots(_ count: Int, at now: Instant) -> UInt32? {
         moves &+= 1
+        keepFlashSpares(at: now)
         guard let slot = request(count, .ifCheap) ?? makeRoom(count, at: now) else { return nil }
         nextSequence += UInt64(count << slotShift)
         return slot
+    }
+
+    /// Makes sure that eviction has a segment for references, even if it frees only runs.
+    mutating func keepFlashSpares(at now: Instant) {
+        guard flash.device != nil else { return }
+        let count = configuration.geometry.segmentSlots
+        for _ in 0..<flash.spares where spareSlots.count < flash.spares {
+            guard let slot = request(count, .ifCheap) ?? makeRoom(count, at: now) else { return }
+            spareSlots.append(slot)
+        }
     }
 
     private mutating func request(_ count: Int, _ request: SlotRequest) -> UInt32? {
@@ -203,7 +215,9 @@ extension Store {
         repeat {
             // Keep one spare segment, because eviction and compaction copy items into it. Keep one
             // more from a run, which would split what the next segment needs.
-            if spareSlots.count > (isSegment ? 1 : 2), let slot = spareSlots.popLast() {
+            if spareSlots.count > flash.spares + (isSegment ? 0 : 1),
+                let slot = spareSlots.popLast()
+            {
                 if isSegment { return leavingRoom(slot, at: now) }
                 give(slot, count: configuration.geometry.segmentSlots)
             }
@@ -240,7 +254,7 @@ extension Store {
     mutating func releaseSomething(at now: Instant) -> Bool {
         let before = counts.slots
         noteSnapshotReads(at: now)
-        while spareSlots.count < 2 && freeSomething(at: now) {
+        while spareSlots.count <= flash.spares && freeSomething(at: now) {
             if counts.slots < before { return true }
         }
         guard let slot = spareSlots.popLast() else { return false }
@@ -305,6 +319,7 @@ extension Store {
         let info = info(position.slot)
         info.pointee.liveBytes &-= bytes
         info.pointee.liveItems &-= 1
+        if info.pointee.holdsReferences { flash.references &-= 1 }
         counts.liveBytes &-= bytes
         freeIfEmpty(position.slot)
     }

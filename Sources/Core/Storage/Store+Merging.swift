@@ -19,6 +19,8 @@ extension Store {
             sealTarget(entry)
         }
         guard let slot = spareSlots.popLast() else { return nil }
+        // A previous process may have left no entry for references.
+        if (0..<Self.targetLimit).allSatisfy({ targets[$0].slot != 0 }) { sealTarget(0) }
         reset(slot, ttlClass: ttlClass, state: .open)
         info(slot).pointee.isMain = isMain
         for entry in 0..<Self.targetLimit where targets[entry].slot == 0 {
@@ -43,7 +45,10 @@ extension Store {
         var count = 0
         for entry in 0..<Self.targetLimit {
             let known = targets[entry]
-            guard known.slot != 0 else { continue }
+            // References share their segment with no other items.
+            guard known.slot != 0,
+                (known.ttlClass == TTLClass.references) == (ttlClass == TTLClass.references)
+            else { continue }
             count += 1
             let isMixed = (known.ttlClass == 0) != (ttlClass == 0)
             let distance =
@@ -55,7 +60,7 @@ extension Store {
                 best = entry
             }
         }
-        return count >= max(3, openShare / 2) ? best : nil
+        return count >= min(Self.targetLimit - 1, max(3, openShare / 2)) ? best : nil
     }
 
     /// Closes a destination segment and queues it for eviction, or frees it if it is empty.
@@ -83,20 +88,27 @@ extension Store {
     /// Copies an item to the segment `target` and updates its index entry.
     mutating func move(_ item: WalkedItem, to target: UInt32, frequency: Int) {
         let bytes = item.layout.bytes
-        let info = info(target)
-        let position = ItemPosition(slot: target, offset: Int(info.pointee.usedBytes))
+        let position = ItemPosition(slot: target, offset: Int(info(target).pointee.usedBytes))
         let fresh = layout(at: position)
         fresh.address.copyMemory(from: item.layout.address, byteCount: bytes)
+        countAppended(fresh, in: target)
+        counts.copiedBytes &+= UInt64(bytes)
+        discard(item)
+        Index.setPosition(item.word, position)
+        Index.setFrequency(item.word, frequency)
+    }
+
+    /// Counts an item that was written at the end of the segment `target`.
+    @inline(__always)
+    mutating func countAppended(_ fresh: ItemLayout, in target: UInt32) {
+        let (bytes, info) = (fresh.bytes, info(target))
         note(version: fresh.version, expiry: fresh.expiry, in: target)
         info.pointee.usedBytes += UInt32(bytes)
         info.pointee.liveBytes += bytes
         info.pointee.liveItems += 1
         usedBytes &+= bytes
         counts.liveBytes &+= bytes
-        counts.copiedBytes &+= UInt64(bytes)
-        discard(item)
-        Index.setPosition(item.word, position)
-        Index.setFrequency(item.word, frequency)
+        if info.pointee.holdsReferences { flash.references &+= 1 }
     }
 
     /// Marks a dropped or moved item as dead, but does not free its segment.
@@ -106,6 +118,7 @@ extension Store {
         let source = info(item.position.slot)
         source.pointee.liveBytes &-= bytes
         source.pointee.liveItems &-= 1
+        if source.pointee.holdsReferences { flash.references &-= 1 }
         counts.liveBytes &-= bytes
     }
 }

@@ -6,14 +6,20 @@ public import Primitives
 public struct RetrievedItem {
     /// The item's handle.
     public let item: Item
-    /// The value's bytes.
+    /// The value's bytes; empty if it is on flash.
     public let value: UnsafeRawBufferPointer
+    /// The size of the value, wherever it is.
+    public let valueCount: Int
     /// The client's opaque 32-bit flags.
     public let flags: UInt32
     /// The item's stale, win and placeholder flags.
     ///
     /// Retrieving a placeholder does not count as a read.
     public let state: ItemState
+
+    /// True if the value must be read from flash.
+    @inlinable
+    public var isOnFlash: Bool { value.count != valueCount }
 }
 
 extension Store {
@@ -38,13 +44,26 @@ extension Store {
             if options.contains(.flags) {
                 flags = layout.address.load(fromByteOffset: ItemLayout.headerBytes, as: UInt32.self)
             }
+            if layout.isReference { return retrieve(reference: item, flags: flags, at: now) }
         }
         let state = layout.state
         if !state.contains(.stub) { noteRead(item, at: now) }
         let start =
             plain ? layout.address + (ItemLayout.headerBytes &+ keyCount) : layout.valueStart
+        let count = layout.valueCount
         return RetrievedItem(
-            item: item, value: UnsafeRawBufferPointer(start: start, count: layout.valueCount),
-            flags: flags, state: state)
+            item: item, value: UnsafeRawBufferPointer(start: start, count: count),
+            valueCount: count, flags: flags, state: state)
+    }
+
+    @inline(never)
+    private mutating func retrieve(reference item: Item, flags: UInt32, at now: Instant)
+        -> RetrievedItem?
+    {
+        guard !flash.hasLost(item.layout) else { return nil }
+        noteRead(item, at: now)
+        return RetrievedItem(
+            item: item, value: UnsafeRawBufferPointer(start: nil, count: 0),
+            valueCount: item.layout.wholeValueCount, flags: flags, state: item.layout.state)
     }
 }

@@ -312,6 +312,7 @@ extension Store {
         let item = link(
             position, layout, layout.bytes, replacing: known, mixed, layout.attributes)
         counts.totalItems &-= 1  // The previous process already counted this item.
+        if info(position.slot).pointee.holdsReferences { flash.references += 1 }
         if layout.wasFetched { noteUse(item) }
     }
 

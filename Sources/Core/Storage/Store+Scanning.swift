@@ -63,7 +63,7 @@ struct EvictionLog {
         records.append(
             EvictionRecord(
                 key: Array(layout.key), wasFetched: layout.wasFetched, bytes: layout.bytes,
-                valueCount: layout.valueCount,
+                valueCount: layout.wholeValueCount,
                 expiry: layout.expiry, accessSecond: layout.accessSecond))
     }
 }

@@ -5,11 +5,12 @@
 public import Primitives
 
 extension Store {
-    /// Returns the current snapshot of an item; nil if there is no room for it.
+    /// Returns the current snapshot of an item; nil if it is on flash, or there is no room.
     public mutating func snapshot(
         of item: Item, hash: KeyHash, _ budget: SnapshotBudget
     ) -> Snapshot? {
-        snapshots.take(mixed(hash), key: item.keyBytes, value: item.valueBytes, budget)
+        guard !item.isOnFlash else { return nil }
+        return snapshots.take(mixed(hash), key: item.keyBytes, value: item.valueBytes, budget)
     }
 
     /// Ends the snapshot of a key whose item stays in the store, but must no longer be served.

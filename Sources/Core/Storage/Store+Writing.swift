@@ -48,6 +48,13 @@ extension Store {
         _ item: Item, _ key: RawSpan, hash: KeyHash, with addition: RawSpan, atFront: Bool,
         attributes: ItemAttributes, at now: Instant
     ) throws(StoreError) -> Item {
+        if let parts = item.layout.flashValue {
+            return try addition.withUnsafeBytes { bytes throws(StoreError) in
+                try extend(
+                    item, parts, hash: hash, with: bytes, atFront: atFront, attributes: attributes,
+                    at: now)
+            }
+        }
         let oldCount = item.layout.valueCount
         let shape = ItemShape(
             keyCount: key.byteCount, valueCount: oldCount + addition.byteCount,
@@ -72,9 +79,10 @@ extension Store {
         _ item: Item, _ key: RawSpan, hash: KeyHash, to attributes: ItemAttributes, at now: Instant
     ) throws(StoreError) -> Item {
         let old = item.layout
-        let shape = ItemShape(
+        var shape = ItemShape(
             keyCount: old.keyCount, valueCount: old.valueCount, attributes: attributes,
             hasRoomForEnd: old.options.contains(.expiry))
+        shape.options.formUnion(old.options.intersection(.place))
         let fetched = old.wasFetched
         let access = old.accessSecond
         if shape.options == old.options {
@@ -89,6 +97,7 @@ extension Store {
         fresh.writeHeader(shape, attributes, second: access)
         if fetched { fresh.noteRead(second: access) }
         fresh.keyStart.copyMemory(from: old.keyStart, byteCount: old.keyCount + old.valueCount)
+        if let place = old.place { fresh.write(place, isResident: !old.isReference) }
         counts.totalItems &-= 1  // `link` counts the item as newly stored, but it is not.
         return link(position, fresh, shape.bytes, replacing: item, mixed(hash), attributes)
     }

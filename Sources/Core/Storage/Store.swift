@@ -65,8 +65,7 @@ public struct Store: ~Copyable {
     /// The progress of the searches for expired segments and items.
     var clearing = Clearing()
     var compaction = Compaction()
-    /// The number of runs and segments that eviction has skipped in a row.
-    var spared = 0
+    var flash = FlashTier()
     var spareSlots: [UInt32] = []
     /// The clock that segments age by: the bytes allocated for new items, plus one per queuing.
     var nextSequence: UInt64 = 1
@@ -154,7 +153,7 @@ public struct Store: ~Copyable {
 
     @inline(__always)
     func isServed(_ layout: ItemLayout, at now: Instant) -> Bool {
-        !isFlushed(layout) && !layout.expiry.hasPassed(at: now)
+        !isFlushed(layout) && !layout.expiry.hasPassed(at: now) && !flash.hasLost(layout)
     }
 
     /// Returns true if an item was invalidated by `flush_all` or a prefix flush.
@@ -206,8 +205,9 @@ public struct Store: ~Copyable {
             // The item is below one of the caller's bounds, and may be valid for other callers.
             if isServed(item.layout, at: now) { return .flushed }
             let isFlushed = item.layout.version < notBefore || self.isFlushed(item.layout)
+            let hasExpired = item.layout.expiry.hasPassed(at: now)
             remove(item)
-            return isFlushed ? .flushed : .expired
+            return isFlushed ? .flushed : hasExpired ? .expired : .unknown
         }
     }
 
@@ -231,12 +231,13 @@ public struct Store: ~Copyable {
     public mutating func attributes(of item: Item) -> ItemAttributes { item.layout.attributes }
 
     /// Bytes of the value.
-    public mutating func valueCount(of item: Item) -> Int { item.layout.valueCount }
+    public mutating func valueCount(of item: Item) -> Int { item.layout.wholeValueCount }
 
-    /// The value's bytes.
+    /// The bytes of a value that is not on flash.
     @_lifetime(&self)
     public mutating func value(of item: Item) -> RawSpan {
         let layout = item.layout
+        precondition(!layout.isReference, "the value is on flash")
         let span = RawSpan(_unsafeStart: layout.valueStart, byteCount: layout.valueCount)
         return _overrideLifetime(span, mutating: &self)
     }

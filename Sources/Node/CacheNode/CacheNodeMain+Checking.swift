@@ -4,6 +4,7 @@ internal import Handover
 internal import Logging
 internal import NodeControl
 public import NodeTransport
+internal import NodeMemory
 
 extension CacheNodeMain {
     /// Runs the startup checks of ``run(_:verbosity:logger:http:reload:)`` without opening a port
@@ -64,6 +65,7 @@ extension CacheNodeMain {
             _ = try ReloadableTLSContext(
                 settings, checks: listeners.compactMap(\.clientCheck), at: NodeClock().now)
         }
+        if let flash = configuration.flash { try FlashFile.check(flash) }
         if let path = configuration.authFile { _ = try Accounts(file: path) }
         if let path = configuration.portsFile { try Listener.checkFolder(of: path) }
     }

@@ -9,6 +9,8 @@ public import NodeTransport
 internal import Placement
 internal import Primitives
 internal import Synchronization
+internal import Routing
+internal import Storage
 
 /// Starts a node and runs it until it is told to stop.
 public enum CacheNodeMain {
@@ -47,6 +49,8 @@ public enum CacheNodeMain {
         try checkBeforeRestoring(configuration, listeners, sockets)
         // An heir writes this file early, because a failure must come before it serves.
         if inheritance != nil { try writePorts(configuration, listeners, sockets, pages) }
+        var flashFile: FlashFile?
+        if let settings = configuration.flash { flashFile = try FlashFile.open(settings, logger) }
         let memory = try MemoryFile.open(
             configuration.memory, manager, logger, canRestart: true,
             inheriting: inheritance?.memory)
@@ -61,8 +65,11 @@ public enum CacheNodeMain {
                 handover: inheritance?.record.cluster ?? [], logger)
         }
         Fallback.dropIndexes()
+        var flash: FlashThreads?
+        if let flashFile, let memory { flash = try FlashThreads(flashFile, for: memory, logger) }
         let shards = try ShardTable(
-            configuration, in: memory, canRestart: true, inheriting: inheritance?.record)
+            configuration, in: memory, canRestart: true, flash: flash,
+            inheriting: inheritance?.record)
         if let inheritance { shards.inherit(inheritance.record.shards, at: clock.now) }
         let shared = try NodeShared(
             configuration: configuration, shards: shards, listeners: listeners, logger: logger,
@@ -80,6 +87,9 @@ public enum CacheNodeMain {
         ProtectedMode.warn(configuration, listeners, logger)
         SettingsFiles.shared.repeatReloads { Self.reload(shared, by: reload) }
         SettingsFiles.shared.finishStart()
+        try flash?.start { [inboxes = shared.inboxes] result in
+            inboxes[result.read.loop % inboxes.count].post(.router(.value(result)))
+        }
         let threads = try Self.start(shared)
         let reader = try shared.startLoading()
         if reader != nil { Fallback.dropItems() }
@@ -121,6 +131,7 @@ public enum CacheNodeMain {
         for thread in threads { pthread_join(thread, nil) }
         if let merger { pthread_join(merger, nil) }
         pthread_join(authWorker, nil)
+        flash?.close()
         shared.preserveItems(reader: restart.reader, manager)
         _ = second
         logger.notice("node stopped")

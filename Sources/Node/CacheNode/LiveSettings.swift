@@ -35,8 +35,8 @@ final class LiveSettings: Sendable {
         connectionLimit.store(connections, ordering: .relaxed)
         idleTimeoutSeconds.store(configuration.idleTimeoutSeconds, ordering: .relaxed)
         allowsShutdown.store(configuration.allowsShutdown, ordering: .relaxed)
-        restrictions.refusesFlushes = !configuration.flushAllEnabled
-        dumpEnabled.store(configuration.dumpEnabled, ordering: .relaxed)
-        watchEnabled.store(configuration.watchEnabled, ordering: .relaxed)
+        restrictions.refusesFlushes = !configuration.enabled.flushAll
+        dumpEnabled.store(configuration.enabled.dumps, ordering: .relaxed)
+        watchEnabled.store(configuration.enabled.watch, ordering: .relaxed)
     }
 }

@@ -21,6 +21,16 @@ public enum HTTPListening: Equatable, Sendable {
     public static let portDistance = 20_000
 }
 
+/// The commands that an operator can turn off.
+public struct EnabledCommands: Equatable, Sendable {
+    /// True if `flush_all` is allowed (`-F` turns it off).
+    public var flushAll = true
+    /// True if keys may be listed: `stats cachedump`, `lru_crawler metadump` (`-X` turns it off).
+    public var dumps = true
+    /// True if `watch` is allowed (`-W` turns it off).
+    public var watch = true
+}
+
 /// A node's startup settings.
 ///
 /// Values are unchecked until ``validate()`` is called. The names follow memcached's options, and
@@ -83,12 +93,10 @@ public struct NodeConfiguration: Equatable, Sendable {
     public var allowsShutdown = false
     /// True if deleting a key that ends in `*` deletes all keys with that prefix.
     public var deletesPrefixes = false
-    /// True if `flush_all` is allowed (`-F` turns it off).
-    public var flushAllEnabled = true
-    /// True if keys may be listed: `stats cachedump`, `lru_crawler metadump` (`-X` turns it off).
-    public var dumpEnabled = true
-    /// True if `watch` is allowed (`-W` turns it off).
-    public var watchEnabled = true
+    /// The commands that can be turned off.
+    public var enabled = EnabledCommands()
+    /// The file that takes evicted values (`--flash` or `-o ext_path`), or nil.
+    public var flash: FlashSettings?
     /// True if items are evicted when memory is full; otherwise writes fail (`-M`).
     public var evicts = true
     /// The file that keeps items across restarts (`-e`).
@@ -176,6 +184,9 @@ public struct NodeConfiguration: Equatable, Sendable {
             memoryFile: memoryFile, saveFile: saveFile, isAlone: cluster == nil,
             stopSeconds: stopSeconds)
     }
+
+    /// The paths of the files that the node locks against other nodes.
+    var lockedFiles: [String] { memory.lockedFiles + [flash?.path].compactMap { $0 } }
 
     /// True for a near node, which owns no keys and serves local clients over a Unix socket.
     var isNear: Bool { cluster?.weight == 0 && unixSocketPath != nil }

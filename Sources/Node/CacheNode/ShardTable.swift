@@ -101,6 +101,8 @@ struct ShardTable: Sendable {
     /// The address ranges that all shards share: the segments and their metadata.
     private let ranges: [AddressRange]
     let file: MemoryFile?
+    /// The device that takes evicted values, if any.
+    let flash: FlashThreads?
 
     /// Copies of other nodes' keys may take a twentieth of the memory.
     private static let copyPart = 20
@@ -108,6 +110,7 @@ struct ShardTable: Sendable {
     /// Creates the shards in process memory, or in `file` with any items of the previous process.
     init(
         _ configuration: NodeConfiguration, in file: MemoryFile? = nil, canRestart: Bool = false,
+        flash: FlashThreads? = nil,
         inheriting record: HandoverRecord? = nil
     ) throws(NodeError) {
         let shape = MemoryShape(configuration.memory)
@@ -116,7 +119,8 @@ struct ShardTable: Sendable {
         snapshots = SnapshotBudget(memoryBytes: limit)
         let geometry = shape.geometry
         segmentBytes = geometry.segmentBytes
-        self.file = file
+        (self.file, self.flash) = (file, flash)
+        if flash == nil { file?.header.leaveFlashLog() }
         var (segments, infos) = try Self.ranges(shape, file)
         kiln_prefer_huge_pages(
             UnsafeMutableRawPointer(bitPattern: segments.start), UInt(segments.byteCount))
@@ -164,6 +168,7 @@ struct ShardTable: Sendable {
             var store = Store(
                 configuration: settings, memory: memory,
                 source: pool.source(shard: shard, indexes))
+            store.flashDevice = flash
             if let inherited {
                 store.resume(remains[shard], from: inherited.snapshots[shard])
             } else if !remains.isEmpty {

@@ -7,10 +7,7 @@ internal import Glibc
 enum UnnamedFile {
     /// Creates a file of `bytes` zeros, or returns -1 and sets `errno`.
     static func create(_ name: String, bytes: Int) -> Int32 {
-        // Exceeding `ulimit -f` would end the process with SIGXFSZ.
-        var limit = rlimit()
-        getrlimit(__rlimit_resource_t(RLIMIT_FSIZE.rawValue), &limit)
-        guard limit.rlim_cur >= rlim_t(bytes) else {
+        guard allowsLength(bytes) else {
             errno = EFBIG
             return -1
         }
@@ -20,6 +17,13 @@ enum UnnamedFile {
         close(file)
         errno = code
         return -1
+    }
+
+    /// Returns true if `ulimit -f` allows a file this long; a longer one would raise SIGXFSZ.
+    static func allowsLength(_ bytes: Int) -> Bool {
+        var limit = rlimit()
+        getrlimit(__rlimit_resource_t(RLIMIT_FSIZE.rawValue), &limit)
+        return limit.rlim_cur >= rlim_t(bytes)
     }
 
     /// True if the system may refuse a page of such a file (`vm.overcommit_memory` 2).

@@ -63,6 +63,10 @@ public enum NodeError: Error, Equatable, Sendable {
     case memoryFileInUse(path: String)
     /// Another process holds the lock of the `--save-to` file.
     case saveFileInUse(path: String)
+    /// Another process uses the flash file.
+    case flashFileInUse(path: String)
+    /// The flash file cannot be used for another reason.
+    case badFlashFile(path: String, reason: String)
     /// The data directory belongs to a node with a different name.
     case foreignDataDirectory(path: String, name: String, wanted: String)
     /// The node's identity file is corrupt.
@@ -100,7 +104,7 @@ public enum NodeError: Error, Equatable, Sendable {
         switch self {
         case .system, .cannotReserveMemory, .logFileFailed, .dataDirectoryInUse, .memoryFileInUse:
             75
-        case .saveFileInUse: 75
+        case .saveFileInUse, .flashFileInUse: 75
         case .cannotListen(_, EADDRINUSE), .cannotListen(_, EADDRNOTAVAIL): 75
         case .unknownAddress(_, EAI_AGAIN): 75
         case .cannotListenForHTTP(_, let cause): cause.exitCode
@@ -203,6 +207,9 @@ extension NodeError: CustomStringConvertible {
                 + " --memory-file"
         case .saveFileInUse(let path):
             "another node saves its items to \(path): stop it, or give each node its own --save-to"
+        case .flashFileInUse(let path):
+            "another process uses the flash file \(path): stop it, or give each node its own file"
+        case .badFlashFile(let path, let reason): "cannot use \(path) for flash: \(reason)"
         case .dataDirectoryInUse(let path):
             "--data-dir \(path) is in use by another process: stop it, or choose another directory"
         case .foreignDataDirectory(let path, let name, let wanted):

@@ -48,6 +48,8 @@ package struct UnsafeSwitches: OptionSet, Sendable {
 
     /// Follow the clients after two seconds, and learn again soon after an outage.
     package static let followsQuickly = UnsafeSwitches(rawValue: 1 << 12)
+    /// Move every value to flash before a command uses it.
+    package static let forcesFlash = UnsafeSwitches(rawValue: 1 << 13)
 
     #if KILN_TEST_SWITCHES
         private static let names: [(String, UnsafeSwitches)] = [
@@ -56,6 +58,7 @@ package struct UnsafeSwitches: OptionSet, Sendable {
             ("ignore-epochs", .ignoresEpochs), ("ignore-deadlines", .ignoresDeadlines),
             ("ignore-fences", .ignoresFences), ("forgive-at-once", .forgivesAtOnce),
             ("former-protocol", .usesPreviousProtocol), ("few-versions", .hasFewVersions),
+            ("force-flash", .forcesFlash),
         ]
 
         /// The switches that the environment sets; read once.

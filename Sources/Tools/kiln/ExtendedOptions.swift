@@ -1,11 +1,13 @@
 import ArgumentParser
 import CacheNode
 import TLS
+import NodeTransport
 
 /// memcached's `-o` list, split into the options that Kiln applies and those it ignores.
 struct ExtendedOptions: ExplainedArgument, Equatable {
     private(set) var idleTimeoutSeconds: Int?
     private(set) var tracksSizes = false
+    private(set) var flashFiles: [FlashSettings] = []
     private(set) var tls = ExtendedTLSOptions()
     private(set) var ignored: [String] = []
 
@@ -21,6 +23,15 @@ struct ExtendedOptions: ExplainedArgument, Equatable {
                 }
                 idleTimeoutSeconds = seconds
             case "track_sizes": tracksSizes = true
+            case "ext_path":
+                // memcached allows the name of a bucket after the size.
+                let file = (value ?? "").split(separator: ":").prefix(2).joined(separator: ":")
+                if var flash = FlashSettings(argument: file) {
+                    flash.isRequired = false
+                    flashFiles.append(flash)
+                } else {
+                    ignored.append("\(option) (\(FlashSettings.rule))")
+                }
             // Reject unknown ssl_* options: a typo could silently turn off certificate
             // verification.
             case _ where name.hasPrefix("ssl_") && !Self.known.contains(name):
@@ -33,7 +44,7 @@ struct ExtendedOptions: ExplainedArgument, Equatable {
     /// Describes an ignored option for the log, with an explanation where one helps.
     private static func describeIgnored(_ name: String, _ option: Substring) -> String {
         switch name {
-        case "ext_path": return "\(option) (there is no disk cache)"
+
         case "proxy_config": return "\(option) (there is no proxy)"
         case _ where known.contains(name) || name.hasPrefix("ext_") || name.hasPrefix("proxy_"):
             return String(option)
@@ -44,7 +55,8 @@ struct ExtendedOptions: ExplainedArgument, Equatable {
         }
     }
 
-    private static let honoured = ["idle_timeout", "track_sizes"] + ExtendedTLSOptions.names
+    private static let honoured =
+        ["idle_timeout", "track_sizes", "ext_path"] + ExtendedTLSOptions.names
     /// The `-o` options that memcached knows but Kiln ignores, most of which tune slabs, the hash
     /// table or LRU queues.
     private static let known = [

@@ -32,9 +32,9 @@ struct PermissionOptions: ParsableArguments {
 
     func apply(to node: inout NodeConfiguration) {
         node.allowsShutdown = enableShutdown
-        node.flushAllEnabled = !disableFlushAll
+        node.enabled.flushAll = !disableFlushAll
         node.deletesPrefixes = wildcardDelete
-        node.dumpEnabled = !disableDumping
-        node.watchEnabled = !disableWatching
+        node.enabled.dumps = !disableDumping
+        node.enabled.watch = !disableWatching
     }
 }

@@ -364,8 +364,8 @@ struct IgnoredOptions: ParsableArguments {
     @Option(
         name: [.customShort("o"), .customLong("extended")],
         help: ArgumentHelp(
-            "Extended options. Kiln applies idle_timeout=SECONDS, track_sizes and, with"
-                + " -Z, ssl_*; it ignores the others.",
+            "Extended options. Kiln applies idle_timeout=SECONDS, track_sizes, ext_path as"
+                + " --flash and, with -Z, ssl_*; it ignores the others.",
             valueName: "list"))
     var extended: [ExtendedOptions] = []
 
@@ -381,6 +381,14 @@ struct IgnoredOptions: ParsableArguments {
             if options.tracksSizes { node.tracksSizes = true }
             if let seconds = options.idleTimeoutSeconds { node.idleTimeoutSeconds = seconds }
             node.ignoredOptions += options.ignored.map { "-o \($0)" }
+            for flash in options.flashFiles {
+                if node.flash == nil && node.evicts {
+                    node.flash = flash
+                } else {
+                    let reason = node.evicts ? "a node has one flash file" : "-M evicts nothing"
+                    node.ignoredOptions.append("-o ext_path=\(flash.path) (\(reason))")
+                }
+            }
             options.tls.apply(to: &node)
         }
     }

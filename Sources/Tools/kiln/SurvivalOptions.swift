@@ -2,8 +2,9 @@ import ArgumentParser
 import CacheNode
 import NodeControl
 import Placement
+import NodeTransport
 
-/// The options that let items survive a restart.
+/// The options that let items survive a restart, or outgrow the memory.
 struct SurvivalOptions: ParsableArguments {
     @Option(
         name: [.customShort("e"), .customLong("memory-file")],
@@ -42,6 +43,13 @@ struct SurvivalOptions: ParsableArguments {
                 + " `kiln backup` changes it.", valueName: "prefix*"))
     var backups: [BackupPattern] = []
 
+    @Option(
+        help: ArgumentHelp(
+            "Write evicted values of 512 bytes to 1 MiB to this file on an SSD, and serve them"
+                + " from there. The size ends in m, g or t: /var/lib/kiln/flash:500g.",
+            valueName: "path:size"))
+    var flash: FlashSettings?
+
     func validate() throws {
         guard backups.count <= BackupList.limit else {
             throw ValidationError(
@@ -56,11 +64,21 @@ struct SurvivalOptions: ParsableArguments {
         }
         node.memoryFile = memoryFile
         node.saveFile = saveTo
+        guard flash == nil || node.evicts else {
+            throw ValidationError("--flash takes evicted values, so it cannot be used with -M")
+        }
+        node.flash = flash
         if let saveTimeout { node.saveSeconds = saveTimeout }
         node.beginsEmpty = afterOutage == .forget && node.cluster == nil
         node.cluster?.ring.afterOutage = afterOutage ?? (saveTo == nil ? .auto : .keep)
         node.cluster?.ring.backups = BackupList(backups.map(\.prefix))
         node.cluster?.afterOutageOption =
             afterOutage != nil ? "--after-outage" : saveTo != nil ? "--save-to" : nil
+    }
+}
+
+extension FlashSettings: RuledArgument {
+    static var rule: String {
+        "it must be a path and a size of 16m or more, such as /ssd/kiln:500g"
     }
 }

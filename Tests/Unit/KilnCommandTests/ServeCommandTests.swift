@@ -140,17 +140,17 @@ import Testing
         },
         Case("-A -F -X -W") {
             $0.allowsShutdown = true
-            $0.flushAllEnabled = false
-            $0.dumpEnabled = false
-            $0.watchEnabled = false
+            $0.enabled.flushAll = false
+            $0.enabled.dumps = false
+            $0.enabled.watch = false
         },
         Case("--enable-shutdown --disable-flush-all --disable-dumping --disable-watching") {
             $0.allowsShutdown = true
-            $0.flushAllEnabled = false
-            $0.dumpEnabled = false
-            $0.watchEnabled = false
+            $0.enabled.flushAll = false
+            $0.enabled.dumps = false
+            $0.enabled.watch = false
         },
-        Case("--disable-watch") { $0.watchEnabled = false },
+        Case("--disable-watch") { $0.enabled.watch = false },
         Case("-P /tmp/pid -u nobody") {
             $0.pidFile = "/tmp/pid"
             $0.user = "nobody"

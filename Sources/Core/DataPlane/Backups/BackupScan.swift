@@ -50,6 +50,9 @@ struct BackupScan {
         wantsRefresh = false
     }
 
+    /// The keys that ``takeLarge()`` returns, in that order.
+    var largeKeys: some Sequence<[UInt8]> { (large?.keys ?? []).reversed() }
+
     /// Returns the next large item's key.
     mutating func takeLarge() -> [UInt8]? {
         defer { if large?.keys.isEmpty == true { large = nil } }
@@ -75,7 +78,7 @@ struct BackupScan {
                     known?.bound(ofOwn: key.bytes, hash) != bound,
                     item.attributes.version >= plan.table.minVersion(of: key.bytes, hash)
                 else { return }
-                guard item.valueBytes.count <= Self.largeBytes else {
+                guard !item.isOnFlash, item.valueBytes.count <= Self.largeBytes else {
                     return keys.append(Array(key))
                 }
                 found.append((item, hash, bound))

@@ -59,6 +59,8 @@ public struct BackupSource {
     private var pausedUntil = Instant(nanoseconds: .min)
     /// One bit for each event loop that holds replies until the next confirmation.
     public var waitingLoops: UInt64 = 0
+    /// True if the last message has ended at a value that is being read from flash.
+    public private(set) var awaitsFlash = false
     /// The number of items sent, including resends.
     public private(set) var itemCount: UInt64 = 0
 
@@ -187,10 +189,18 @@ public struct BackupSource {
         var (header, elements) = (header, BackupWriter(plan, at: now))
         (header.id, header.attempt, header.number) = (id, attempt, number + 1)
         let (start, from) = (writer.count, scans && !hasUnsentChanges ? scan.start : nil)
+        let sentBefore = changes.sent
         header.encode(into: &writer)
         while let entry = changes.next, writer.count - start < Self.messageBytes {
+            awaitsFlash = store.awaitsValue(ofFirst: changes.unsentKeys, at: now)
+            if awaitsFlash { break }
             elements.append(stateOf: entry.key, &store, &fills, to: &writer)
             changes.advance()
+        }
+        if from != nil { awaitsFlash = store.awaitsValue(ofFirst: scan.largeKeys, at: now) }
+        if awaitsFlash && changes.sent == sentBefore {
+            writer.truncate(to: start)
+            return false
         }
         if from != nil, let key = scan.takeLarge() {
             elements.append(stateOf: key, &store, &fills, to: &writer)

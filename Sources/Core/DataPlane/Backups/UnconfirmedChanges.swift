@@ -33,6 +33,9 @@ struct UnconfirmedChanges {
     var all: ArraySlice<Entry> { entries[first...] }
     /// The next entry to send.
     var next: Entry? { unsent < entries.count ? entries[unsent] : nil }
+    /// The keys that are still to be sent, in order.
+    var unsentKeys: some Sequence<[UInt8]> { entries[unsent...].lazy.map(\.key) }
+
     /// The number up to which all changes have been sent.
     var sent: UInt64 { unsent < entries.count ? entries[unsent].number - 1 : latest }
 

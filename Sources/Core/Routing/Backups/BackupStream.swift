@@ -108,7 +108,7 @@ struct BackupStream {
                     of: host.count, mayScan: mayScan, at: forwarder.now, into: &output.bytes)
             else {
                 output.bytes.truncate(to: start)
-                guard mayScan else { return }
+                guard mayScan, !shard.backups.source.awaitsFlash else { return }
                 continue
             }
             let count = output.bytes.count - start - PeerFrame.headerBytes

@@ -3,6 +3,7 @@ public import DataPlane
 import MemcacheProtocol
 import Placement
 public import Primitives
+import Storage
 
 extension ClusterRouter {
     /// Returns true if the cluster backs up a key, so that its commands wait for an owner.
@@ -23,7 +24,7 @@ extension ClusterRouter {
     /// The replies that wait for a confirmation, and the reads taken as a backup node so far.
     public var backupCounts: (held: Int, reads: UInt64) { (backups.held.count, backups.readCount) }
 
-    mutating func reviewCare() { isCareful = hasDeferred || backups.plan != nil }
+    mutating func reviewCare() { isCareful = hasDeferred || backups.plan != nil || values.isForced }
 
     // MARK: Executing
 
@@ -38,6 +39,9 @@ extension ClusterRouter {
             // still safe, because a new invalidation completes at once if no node holds a copy.
             return enqueue(command, of: &connection, in: &shard)
         }
+        if values.isForced {
+            shard.store.demote(command.key.bytes, hash: command.hash, at: now.instant)
+        }
         let isChosen = isChosen(command.key)
         guard isChosen || shard.backups.source.covers(command.key.bytes, command.hash) else {
             return nil
@@ -48,6 +52,7 @@ extension ClusterRouter {
         let execution = run(
             command, of: &connection, at: Moment(now, notBefore: notBefore, writtenSince: bound),
             in: &shard, reply: &reply)
+        if case .held = execution { _ = awaitsBackup(of: command.hash, in: &shard) }
         // A miss is always allowed, so it reveals nothing.
         guard case .done(let result) = execution,
             result.outcome != .miss || command.parsed.mayChangeItem,
@@ -80,7 +85,8 @@ extension ClusterRouter {
         hold(
             described, from: start, isPart: command.isPart,
             response: command.head.map { AwaitedResponse($0, key: command.key) },
-            text: described.failure.isOfChange ? nil : command.text, of: connection, behind: &reply)
+            text: described.failure.isOfChange || !hasBackups ? nil : command.text, of: connection,
+            behind: &reply)
     }
 
     /// Holds a reply; `response` and `text` are needed only if it is never confirmed.
@@ -90,22 +96,37 @@ extension ClusterRouter {
         behind reply: inout ReplyBuffer
     ) {
         let bytes = host.take(from: start, of: &reply)
+        let base = reply.count
         if isGathering { sendGathered(behind: &reply) }
         holdBack(&reply, of: connection)
-        guard let queue = replies.connections.find(connection) else {
-            return backups.held.current.removeAll()
-        }
+        guard let queue = replies.connections.find(connection) else { return forgetAwaited() }
         if let response { queue.pointee.awaitNext(response) }
         let slot = forwarder.reserveReply(command.hash, queue)
         if command.failure.isOfChange { queue.pointee.keys.noteWrite(command.hash, slot: slot) }
         queue.pointee[echoOf: slot] = command.echo
         // The queue's limit on bytes does not count the replies that are held.
-        if bytes.count > HeldReplies.smallBytes { forwarder.pause(queue, for: .order) }
+        let (gap, most) = (values.current.first, AwaitedValues.pausing)
+        if bytes.count > HeldReplies.smallBytes
+            || gap.map({ $0.place.count > most.bytes || queue.pointee.waitingCount > most.replies })
+                == true
+        {
+            forwarder.pause(queue, for: .order)
+        }
         var request = PendingRequest(
             command, of: connection, slot: slot, isPart: isPart, isUnordered: false,
             at: now.instant)
         request.isChosen = true
-        backups.held.add(.slot(request, bytes, text: text), at: now.instant)
+        hold(.slot(request, bytes, text: text), base: base)
+    }
+
+    /// Holds the reply to an earlier command until these changes are confirmed.
+    mutating func hold(_ reply: HeldReplies.Reply, until changes: [AwaitedChange]) {
+        // A peer's request may be waiting for changes too.
+        let others = backups.held.current
+        backups.held.current = []
+        for change in changes { expect(change) }
+        backups.held.add(reply, at: now.instant)
+        backups.held.current = others
     }
 
     // MARK: Releasing
@@ -121,7 +142,7 @@ extension ClusterRouter {
         if !backups.held.isEmpty { forwarder.outages.hasSlowReplies = true }
     }
 
-    private mutating func release(_ reply: HeldReplies.Reply, isConfirmed: Bool) {
+    mutating func release(_ reply: HeldReplies.Reply, isConfirmed: Bool) {
         switch reply {
         case .slot(let request, let bytes, let text):
             guard let queue = replies.connections.find(request.connection) else { return }

@@ -158,7 +158,9 @@ extension ClusterRouter {
         _ command: KeyedCommand, of connection: inout RoutedConnection, at moment: Moment,
         in shard: inout ShardInstance, reply: inout ReplyBuffer
     ) -> Execution {
-        if let result = command.read(in: &shard, at: moment, reply: &reply) { return .done(result) }
+        if let result = command.read(in: &shard, at: moment, reply: &reply) {
+            return reply.hasGap ? awaitValue(result, connection, &reply) : .done(result)
+        }
         if shard.epoch < moment.writtenSince, refusesEarlyWrite(command, connection) {
             return .skipped
         }
@@ -171,6 +173,7 @@ extension ClusterRouter {
         let result = command.run(in: &shard, at: moment, reply: &reply)
         if shard.fills.hasPendingEvents { collectFills(from: &shard, for: queue(of: &connection)) }
         if shard.isHandingOff { slowDownIfBehind(command, &connection, &shard) }
+        if reply.hasGap { return awaitValue(result, connection, &reply) }
         return result.fill == .lost && command.waitsForFill
             ? .awaitsFill(result, replyStart: start) : .done(result)
     }
@@ -231,7 +234,7 @@ extension ClusterRouter {
     /// Returns true if a command must wait until the copies of its key are invalidated.
     @usableFromInline
     func mustWait(_ command: KeyedCommand, in shard: inout ShardInstance, at now: Moment) -> Bool {
-        waitsForCopies
+        deferred.waitsForCopies
             && host.useSessions(at: now.instant) {
                 shard.mustWait(
                     command.parsed, key: command.key.bytes, hash: command.hash, $0, at: now)

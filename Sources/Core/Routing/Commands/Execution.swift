@@ -12,7 +12,7 @@ public enum Execution: Equatable, Sendable {
     ///
     /// `replyStart` is the offset of the reply that says so.
     case awaitsFill(CommandResult, replyStart: Int)
-    /// The command ran, and the reply at `replyStart` must wait for the key's backup node.
+    /// The command ran, and the reply at `replyStart` must wait for flash or for a backup node.
     case held(CommandResult, replyStart: Int)
     /// The command waits for its key's copies to be invalidated; `ticket` identifies it until then.
     case deferred(ticket: UInt64)

@@ -33,6 +33,8 @@ struct DeferredCommands: ~Copyable {
     static let stepMilliseconds: Int64 = 5
 
     let host: any RouterHost
+    /// False only in tests, which check that the resulting stale reads are detected.
+    var waitsForCopies = true
     /// The reply destination of each deferred command, keyed by ticket.
     private(set) var replies: [UInt64: DeferredReply] = [:]
     private var nextNumber: UInt64 = 0

@@ -30,6 +30,8 @@ public struct DeferredResult: Sendable {
     var reply: [UInt8]?
     /// True if the command is a retrieval such as `get`, so its reply must end with `END`.
     var isRetrieval = false
+    /// The value on flash that the reply lacks, if any.
+    var gap: ValueGap?
     /// The fill lease that the command won, if any.
     var grant: FillLeases.Grant?
 

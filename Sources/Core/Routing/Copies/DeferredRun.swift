@@ -4,6 +4,7 @@ internal import DataPlane
 internal import MemcacheProtocol
 internal import Placement
 internal import Primitives
+internal import Storage
 
 extension ShardInstance {
     /// The maximum total size of the replies to one key's queued commands.
@@ -36,7 +37,8 @@ extension ShardInstance {
             // If the command won a fill lease, pass it to the client's event loop to be recorded.
             result.grant = fills.hasPendingEvents ? fills.takeGrant() : nil
             result.awaited = awaitedChange(of: hash)
-            replyBytes += output.count
+            result.gap = output.gap.take()
+            replyBytes += output.count + (result.gap?.place.count ?? 0)
             result.reply = takeFlat(&output)
             return result
         }

@@ -4,7 +4,8 @@
 //
 //     pause  a connection, whose next command stays unread     until `unpause`
 //     park   a command, which has a slot in its reply queue    until `wake`
-//     hold   the reply to a command that has run               until a time or a confirmation
+//     hold   the reply to a command that has run               until a time, a confirmation or a value
+internal import Storage
 
 /// The event that a paused connection, a parked command or a held reply waits for.
 public enum WaitReason: UInt8, CaseIterable, Sendable {
@@ -52,6 +53,8 @@ public enum WaitReason: UInt8, CaseIterable, Sendable {
     case throttle
     /// The backup node must confirm the state of the key.
     case backup
+    /// The value must be read from flash.
+    case flash
 
     /// The longest wait, or nil if what it waits for has a deadline of its own.
     var timeout: Duration? {
@@ -71,6 +74,7 @@ public enum WaitReason: UInt8, CaseIterable, Sendable {
         case .throttle: .milliseconds(400)
         // A silent backup node is replaced in about half this time.
         case .backup: .seconds(4)
+        case .flash: FlashRead.timeout
         }
     }
 
@@ -84,6 +88,8 @@ public enum WaitReason: UInt8, CaseIterable, Sendable {
         case .opening, .restart: (4_096, 16 << 20)
         case .owner: (1_024, 4 << 20)
         case .fill, .copies: (16_384, .max)
+        // These bytes are the values of one reply.
+        case .flash: (16_384, 64 << 20)
         default: (.max, .max)
         }
     }

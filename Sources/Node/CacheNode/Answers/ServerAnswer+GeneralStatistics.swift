@@ -19,6 +19,9 @@ extension ServerAnswer {
         appendNode(totals)
         appendCrawlerAndLog(totals)
         appendItems(totals.store)
+        for (name, value) in FlashReport(of: shared)?.statistics ?? [] {
+            text.appendStatistic(name, value)
+        }
         appendOwn(totals)
         text.append(ReplyText.end)
     }

@@ -99,6 +99,10 @@ extension ServerAnswer {
         text.appendStatistic("evictions", text: settings.evicts ? "on" : "off")
         text.appendStatistic("domain_socket", text: settings.unixSocketPath ?? "NULL")
         text.appendStatistic("memory_file", text: settings.memoryFile ?? "(null)")
+        if shared.shards.flash != nil, let flash = settings.flash {
+            text.appendStatistic("ext_item_size", FlashPlace.valueBytes.lowerBound)
+            text.appendStatistic("kiln_flash", text: flash.path)
+        }
         text.appendStatistic("kiln_save_to", text: settings.saveFile ?? "NULL")
         text.appendStatistic("umask", text: String(settings.unixSocketMask, radix: 8))
         text.appendStatistic("shutdown_command", flag: settings.allowsShutdown)
@@ -133,7 +137,7 @@ extension ServerAnswer {
     private mutating func appendSwitches() {
         let settings = shared.configuration
         text.appendStatistic("flush_enabled", flag: shared.allowsFlushes)
-        text.appendStatistic("dump_enabled", flag: settings.dumpEnabled)
+        text.appendStatistic("dump_enabled", flag: settings.enabled.dumps)
         text.appendStatistic("hash_algorithm", text: "xxh3")
         text.appendStatistic("idle_timeout", settings.idleTimeoutSeconds)
         text.appendStatistic("watcher_logbuf_size", WatchHub.queueBytes)
@@ -150,7 +154,7 @@ extension ServerAnswer {
             text.appendStatistic("ssl_ca_cert", text: tls.authorities ?? "NULL")
             text.appendStatistic("ssl_min_version", text: "tlsv\(tls.minimum.rawValue)")
         }
-        text.appendStatistic("kiln_watch_enabled", flag: settings.watchEnabled)
+        text.appendStatistic("kiln_watch_enabled", flag: settings.enabled.watch)
     }
 
     /// Returns OpenSSL's verify mode for `check`, as memcached reports it.

@@ -102,6 +102,7 @@ struct DataLoop: ~Copyable {
             isClustered: shared.cluster != nil, balance: shared.configuration.balance,
             parser: parser.forNodes, snapshots: shared.shards.snapshots)
         router.waitsForCopies = !UnsafeSwitches.active.contains(.answersBeforeRound)
+        if UnsafeSwitches.active.contains(.forcesFlash) { router.forceFlash() }
         clients = LoopClients(shared, loop: number, epoll: epoll)
         traffic = PeerTraffic(clients, parser.forNodes)
         sampling = LoopSampling(shared, loop: number, at: clients.now.instant)

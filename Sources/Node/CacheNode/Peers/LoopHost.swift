@@ -12,6 +12,7 @@ internal import Placement
 internal import Primitives
 internal import Routing
 internal import Synchronization
+internal import Storage
 
 /// Gives a router access to its node's shards, sessions and leases, and delivers its events.
 final class LoopHost: RouterHost {
@@ -32,6 +33,7 @@ final class LoopHost: RouterHost {
     var leaseCells: LeaseCells? { shared.coherence?.leases.cells }
     var copiesHotKeys: Bool { shared.hotKeys.mode == .on }
     var near: (any NearHost)? { shared.regions }
+    var flash: (any FlashDevice)? { shared.shards.flash }
     var count: Int { shards.count }
     var owesDeletes: Bool { shared.cluster?.outages.owesDeletes ?? false }
 

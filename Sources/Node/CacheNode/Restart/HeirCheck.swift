@@ -56,7 +56,7 @@ public enum HeirCheck {
             configuration, InheritedSockets(record.sockets, isRehearsal: true),
             greeting: isMember ? MembersToGreet(encoded: record.cluster) : nil)
         try MemoryShape(configuration.memory).checkAddressSpace()
-        for path in configuration.memory.lockedFiles { print(lockLine + path) }
+        for path in configuration.lockedFiles { print(lockLine + path) }
         for path in configuration.optionalFiles { print(writeLine + path) }
         if let name = configuration.cluster?.nodeName { print(nameLine + name) }
         if let file = SettingsFiles.inherited {
@@ -116,7 +116,7 @@ public enum HeirCheck {
         func values(_ start: String) -> [String] {
             lines.filter { $0.hasPrefix(start) }.map { String($0.dropFirst(start.count)) }
         }
-        let own = shared.configuration.memory.lockedFiles.compactMap(inode)
+        let own = shared.configuration.lockedFiles.compactMap(inode)
         for path in values(lockLine) {
             guard let file = inode(path), !own.contains(file), isLocked(path) else { continue }
             throw RestartFailure("another process uses \(path)")

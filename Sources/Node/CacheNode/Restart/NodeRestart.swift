@@ -119,6 +119,7 @@ struct NodeRestart {
         record.cluster = cluster?.stopServing(closedWriters: held.closedWriters) ?? []
         for inbox in shared.inboxes { inbox.post(.restart(.end)) }
         for loop in loops { pthread_join(loop, nil) }
+        shared.shards.flash?.close()
         RestartMoment.loopsEnded.reach()
         let ended = shared.restart.reports.withLock { $0 }
         (record.executable, record.sockets, record.files) = (program.path, sockets, files)

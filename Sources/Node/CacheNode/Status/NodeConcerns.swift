@@ -3,6 +3,7 @@ internal import NodeControl
 internal import NodeTransport
 internal import Placement
 internal import Synchronization
+internal import NodeMemory
 
 /// A node's own problems; the bits are those of Load.concerns in proto/coherence.proto.
 struct NodeConcerns: OptionSet, Sendable {
@@ -14,6 +15,7 @@ struct NodeConcerns: OptionSet, Sendable {
     static let noLogin = Self(rawValue: 8)
     static let plainPasswords = Self(rawValue: 16)
     static let plainLinks = Self(rawValue: 32)
+    static let badFlash = Self(rawValue: 64)
 }
 
 extension NodeConcerns {
@@ -27,6 +29,9 @@ extension NodeConcerns {
         if evictions >= Self.youngEvictionLimit { insert(.evictsYoungItems) }
         if connections * 20 >= shared.live.connectionLimit.load(ordering: .relaxed) * 19 {
             insert(.connectionLimit)
+        }
+        if shared.shards.flash?.hasProblem ?? (shared.configuration.flash != nil) {
+            insert(.badFlash)
         }
         let exposed = ProtectedMode.exposed(shared.listeners, shared.configuration)
         let isOpen = shared.listeners.contains { !$0.isLocal }

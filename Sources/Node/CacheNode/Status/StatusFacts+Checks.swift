@@ -162,6 +162,9 @@ extension StatusFacts {
             + warn(
                 of: .evictsYoungItems, "Items in use are being evicted on",
                 "They were used within five minutes. Raise -m, or add a node.", run: "usage")
+            + warn(
+                of: .badFlash, "Flash is missing, failing or too slow on",
+                "Values on it become misses. The node's log names the cause.")
         guard checks.isEmpty else { return checks }
         let used = nodes.compactMap(\.load).map {
             Double($0.liveBytes) / Double(max(1, $0.limitBytes))

@@ -260,6 +260,7 @@ struct ServeSettings {
         "known-as": KnownNames.self,
         "hot-keys-policy": HotKeyRule.self, "fill-wait": FillRule.self,
         "usage-prefix": UsagePrefix.self, "backup": BackupPattern.self,
+        "flash": FlashSettings.self,
     ]
 
     /// Returns a message that states the allowed range of a numeric option; nil for other options.

@@ -1,0 +1,73 @@
+// Holds the replies that lack a value from flash, and releases them when it has been read.
+//
+//     command ─▶ reply with a gap ─▶ read ─▶ fill the gap ─▶ backup node, if awaited ─▶ client
+//                                         └▶ store the value, if its item is still there
+public import DataPlane
+import Primitives
+import Storage
+
+extension ClusterRouter {
+    /// Moves each value to flash before a command uses it, so that tests reach every such path.
+    public mutating func forceFlash() {
+        values.isForced = true
+        reviewCare()
+    }
+
+    /// Takes the gap of the command that has just run; a peer's request is held when it ends.
+    @usableFromInline @inline(never)
+    mutating func awaitValue(
+        _ result: CommandResult, _ connection: RoutedConnection, _ reply: inout ReplyBuffer
+    ) -> Execution {
+        guard let gap = reply.gap.take() else { return .done(result) }
+        values.current.append(gap)
+        if connection.isPeer { return .done(result) }
+        return .held(result, replyStart: gap.reply.lowerBound - reply.splicedCount)
+    }
+
+    /// True if the reply of the current command, or of a peer's request, must be held.
+    var mustHold: Bool { !values.current.isEmpty || isCareful && !backups.held.current.isEmpty }
+
+    /// Forgets what the current reply would wait for, because it is not sent.
+    mutating func forgetAwaited() {
+        values.current.removeAll()
+        backups.held.current.removeAll()
+    }
+
+    /// Holds the current reply, which began at offset `base`, for its values and its backup.
+    mutating func hold(_ reply: HeldReplies.Reply, base: Int) {
+        guard !values.current.isEmpty else { return backups.held.add(reply, at: now.instant) }
+        let changes = backups.held.current
+        backups.held.current.removeAll()
+        pass(values.add((reply, changes), base: base, host, at: now.instant))
+    }
+
+    /// Holds the reply of a command that has waited for copies, and then found a value on flash.
+    mutating func hold(_ result: DeferredResult, for gap: ValueGap) {
+        // A peer's request may have gaps too.
+        var (result, others) = (result, values.current)
+        (result.gap, values.current) = (nil, [gap])
+        let filled = values.add((.deferred(result), []), base: 0, host, at: now.instant)
+        swap(&values.current, &others)
+        pass(filled)
+    }
+
+    /// Handles a value that has been read, or is lost.
+    mutating func take(_ result: FlashResult) {
+        let (hash, now) = (KeyHash(of: result.read.key.span.bytes), host.now)
+        host.use(hash) { $0.store.promote(result, hash: hash, at: now) }
+        if result.read.ticket == nil && hasBackups { backups.wake() }
+        pass(values.take(result))
+    }
+
+    /// Answers with misses where the device has taken too long.
+    mutating func endOverdueValues() {
+        while let filled = values.takeOverdue(at: now.instant) { pass(filled) }
+    }
+
+    private mutating func pass(_ filled: AwaitedValues.Filled?) {
+        guard let (reply, changes) = filled else { return }
+        if case .deferred(let result) = reply { return complete(result) }
+        guard !changes.isEmpty else { return release(reply, isConfirmed: true) }
+        hold(reply, until: changes)
+    }
+}

@@ -1,0 +1,85 @@
+// Brings values back from flash, and changes references without waiting for their values.
+public import Primitives
+
+extension Store {
+    /// Starts to read a reference's value, so that a hand-off or backup finds it in memory later.
+    ///
+    /// - Returns: False if the device does not answer, in which case the item has been removed.
+    public mutating func load(_ item: Item) -> Bool {
+        guard flash.device?.isStalled == false else {
+            lose(item)
+            return false
+        }
+        requestValue(of: item)
+        return true
+    }
+
+    private mutating func requestValue(of item: Item) {
+        guard let place = item.layout.place, !flash.loading.contains(place.position) else { return }
+        let read = FlashRead(key: Array(item.layout.key), place, loop: configuration.shard)
+        if flash.device?.read(read) == true { flash.loading.insert(place.position) }
+    }
+
+    private mutating func lose(_ item: Item) {
+        evicted(item.layout, frequency: Index.frequency(item.word))
+        remove(item)
+    }
+
+    /// Stores a value that was read, or removes its item if the value is lost.
+    ///
+    /// Nothing happens unless the key still has a reference to that value. The item keeps its
+    /// current attributes, so whatever has invalidated it in the meantime still does.
+    public mutating func promote(_ result: FlashResult, hash: KeyHash, at now: Instant) {
+        let (place, mixed) = (result.read.place, mixed(hash))
+        if result.read.ticket == nil { flash.loading.remove(place.position) }
+        guard let item = result.read.key.withUnsafeBytes({ locate($0, mixed) }),
+            let parts = item.layout.flashValue, parts.place == place
+        else { return }
+        let (old, attributes) = (item.layout, item.layout.attributes)
+        var shape = ItemShape(
+            keyCount: old.keyCount, valueCount: parts.count, attributes: attributes,
+            hasRoomForEnd: old.options.contains(.expiry))
+        // An unchanged value keeps its place, so that its next eviction writes nothing.
+        if parts.count == place.count && shape.bytes + ItemLayout.placeBytes <= itemSizeLimit {
+            shape.options.insert(.place)
+        }
+        guard let value = result.value,
+            let position = try? allocate(shape.bytes, attributes.expiry, keeping: item, at: now)
+        else { return lose(item) }
+        let fresh = layout(at: position)
+        fresh.write(shape, like: old, place, isResident: true)
+        value.withUnsafeBytes { fresh.writeValue([parts.front, $0, parts.back]) }
+        // Like a new item, it must be read again to stay in memory.
+        Index.setFrequency(item.word, max(0, Index.frequency(item.word) - 1))
+        counts.totalItems &-= 1
+        _ = link(position, fresh, shape.bytes, replacing: item, mixed, attributes)
+    }
+
+    /// Appends or prepends to a value on flash, by keeping the addition in its reference.
+    mutating func extend(
+        _ item: Item, _ parts: FlashValue, hash: KeyHash, with addition: UnsafeRawBufferPointer,
+        atFront: Bool, attributes: ItemAttributes, at now: Instant
+    ) throws(StoreError) -> Item {
+        let (key, count) = (item.layout.key, parts.count + addition.count)
+        let bytes = ItemShape(keyCount: key.count, valueCount: count, attributes: attributes).bytes
+        guard bytes <= itemSizeLimit else { throw .tooLarge(bytes: bytes, limit: itemSizeLimit) }
+        var shape = ItemShape(
+            keyCount: key.count, valueCount: FlashValue.countBytes + count - parts.place.count,
+            attributes: attributes)
+        shape.options.insert(.place)
+        let position = try allocate(shape.bytes, attributes.expiry, keeping: item, at: now)
+        let fresh = layout(at: position)
+        fresh.writeHeader(shape, attributes, second: Self.second(now))
+        fresh.write(parts.place, isResident: false)
+        Self.copy(key.bytes, to: fresh.keyStart)
+        let front = parts.front.count + (atFront ? addition.count : 0)
+        fresh.valueStart.storeBytes(of: UInt32(front), as: UInt32.self)
+        fresh.writeValue(
+            atFront ? [addition, parts.front, parts.back] : [parts.front, parts.back, addition],
+            from: FlashValue.countBytes)
+        let linked = link(position, fresh, shape.bytes, replacing: item, mixed(hash), attributes)
+        // Join the parts soon, because eviction cannot write the additions alone.
+        requestValue(of: linked)
+        return linked
+    }
+}

@@ -1,0 +1,67 @@
+// The flash tier's figures, under the names of memcached's extstore and of its Prometheus exporter.
+internal import DataPlane
+internal import NodeMemory
+internal import Storage
+
+/// The state of a node's flash tier.
+struct FlashReport {
+    private let counts: FlashStatistics
+    private let items: UInt64
+
+    /// Collects the figures; nil if the node has no flash.
+    init?(of shared: NodeShared) {
+        guard let flash = shared.shards.flash else { return nil }
+        counts = flash.statistics
+        items = (0..<shared.shards.count).reduce(0) { sum, number in
+            sum + UInt64(shared.shards.withShard(number) { $0.store.referenceCount })
+        }
+    }
+
+    /// The lines of `stats`. Those that are always 0 are there for tools that require them.
+    var statistics: [(StaticString, UInt64)] {
+        [
+            ("get_extstore", counts.readValues + counts.lostValues),
+            ("get_aborted_extstore", counts.refusedReads), ("get_oom_extstore", 0),
+            ("recache_from_extstore", counts.readValues), ("miss_from_extstore", counts.lostValues),
+            ("badcrc_from_extstore", counts.damagedValues), ("extstore_compact_lost", 0),
+            ("extstore_compact_rescues", 0), ("extstore_compact_skipped", 0),
+            ("extstore_page_allocs", 0), ("extstore_page_evictions", 0),
+            ("extstore_page_reclaims", 0),
+            ("extstore_pages_free", pages(counts.limitBytes) - pages(counts.usedBytes)),
+            ("extstore_pages_used", pages(counts.usedBytes)), ("extstore_objects_evicted", 0),
+            ("extstore_objects_read", counts.readValues),
+            ("extstore_objects_written", counts.writtenValues), ("extstore_objects_used", items),
+            ("extstore_bytes_evicted", 0), ("extstore_bytes_written", counts.writtenBytes),
+            ("extstore_bytes_read", counts.readBytes), ("extstore_bytes_used", counts.usedBytes),
+            ("extstore_bytes_fragmented", 0), ("extstore_limit_maxbytes", counts.limitBytes),
+            ("extstore_io_queue", UInt64(counts.queuedReads)),
+            ("kiln_flash_skipped", counts.skippedValues), ("kiln_flash_errors", counts.errors),
+        ]
+    }
+
+    /// Returns a size in extstore's default pages of 64 MiB.
+    private func pages(_ bytes: UInt64) -> UInt64 { (bytes + 64 << 20 - 1) >> 26 }
+
+    func addMetrics(to list: inout MetricList) {
+        let gauges = [
+            ("objects_used", "Items whose values are on flash.", items),
+            ("bytes_used", "Bytes of the flash file that have been written.", counts.usedBytes),
+            ("bytes_limit", "Bytes of the flash file for values.", counts.limitBytes),
+            ("io_queue_depth", "Reads that wait for the device.", UInt64(counts.queuedReads)),
+        ]
+        for (name, help, value) in gauges { list.gauge("memcached_extstore_" + name, help, value) }
+        let counters = [
+            ("memcached_extstore_objects_read", "Values read from flash.", counts.readValues),
+            ("memcached_extstore_objects_written", "Values sent to flash.", counts.writtenValues),
+            ("memcached_extstore_bytes_read", "Bytes of values read from flash.", counts.readBytes),
+            ("memcached_extstore_bytes_written", "Bytes written to flash.", counts.writtenBytes),
+            ("kiln_flash_misses", "Reads from flash that found no value.", counts.lostValues),
+            (
+                "kiln_flash_skipped", "Values evicted because flash was behind.",
+                counts.skippedValues
+            ),
+            ("kiln_flash_errors", "Failed reads and writes of the flash file.", counts.errors),
+        ]
+        for (name, help, value) in counters { list.counter(name + "_total", help, value) }
+    }
+}

@@ -1,0 +1,211 @@
+// The threads that write and read a node's flash file, so that no event loop waits for it.
+internal import Glibc
+package import Logging
+package import NodeTransport
+internal import Primitives
+package import Storage
+internal import Synchronization
+
+/// A node's flash device: one thread that writes the log, and a few that read values.
+package final class FlashThreads: FlashDevice {
+    /// The reads that wait, oldest first, and the times at which the readers began theirs.
+    private struct Reads {
+        var queue: ArraySlice<(request: FlashRead, at: Instant)> = []
+        var begun = [Instant?](repeating: nil, count: FlashThreads.readerCount)
+
+        func isStalled(at now: Instant) -> Bool {
+            begun.contains { $0.map { $0.advanced(by: FlashRead.timeout) < now } ?? false }
+        }
+    }
+
+    /// The number of reads that the device gets at a time.
+    private static let readerCount = 16
+    /// The number of reads that may wait for a reader.
+    private static let queueLimit = 16_384
+    /// The time without a whole piece after which the rest of the buffer is written.
+    private static let idleMilliseconds: Int32 = 200
+    /// The longest time for which a stopping node waits for the buffer to be written.
+    private static let closingTime = Duration.seconds(2)
+    /// The time between two log lines about one problem, for which status shows it too.
+    private static let problemTime = Duration.seconds(60)
+
+    private let file: FlashFile
+    private let memory: MemoryFile
+    private let logger: Logger
+    private let buffer: Mutex<FlashBuffer>
+    private let reads = Mutex(Reads())
+    private let counts = Mutex(FlashStatistics())
+    private let problems = Mutex<[String: Instant]>([:])
+    private let (writer, readers): (Wakeup, Wakeup)
+    /// The position up to which the writer must write even small pieces.
+    private let closed = Atomic<UInt64>(0)
+
+    /// Continues the log that the references in `memory` belong to, or begins one.
+    package init(_ file: FlashFile, for memory: MemoryFile, _ logger: Logger) throws(NodeError) {
+        (self.file, self.memory, self.logger) = (file, memory, logger)
+        writer = try Wakeup(isPolled: true)
+        readers = try Wakeup(isPolled: false, countsRings: true)
+        buffer = Mutex(FlashBuffer(file.log(for: memory.header, logger)))
+    }
+
+    /// Starts the threads, which run until the process ends.
+    package func start(deliver: @escaping @Sendable (FlashResult) -> Void) throws(NodeError) {
+        _ = try NodeThread.start("kiln-flash", servesClients: true) { self.keepWriting() }
+        for number in 0..<Self.readerCount {
+            _ = try NodeThread.start("kiln-flash-\(number)", servesClients: true) {
+                while true { if let result = self.readNext(by: number) { deliver(result) } }
+            }
+        }
+    }
+
+    /// Writes the rest of the buffer and unlocks the file; no shard may be in use any more.
+    package func close() {
+        let end = memory.clock.now.advanced(by: Self.closingTime)
+        closed.store(buffer.withLock { $0.closeBlock() }, ordering: .relaxed)
+        writer.ring()
+        while buffer.withLock({ $0.backlog > 0 }) {
+            guard memory.clock.now < end else {
+                return logger.warning(
+                    "the newest values on flash are lost: \(file.path) is stalled")
+            }
+            usleep(200)
+        }
+        file.unlock()
+    }
+
+    // MARK: Reporting
+
+    package var statistics: FlashStatistics {
+        let log = log
+        var all = counts.withLock { $0 }
+        (all.limitBytes, all.usedBytes) = (log.capacity, log.usedBytes)
+        all.queuedReads = reads.withLock { $0.queue.count }
+        return all
+    }
+
+    /// True if the device has recently failed, stalled or fallen behind.
+    package var hasProblem: Bool {
+        let now = memory.clock.now
+        return problems.withLock { $0.values.contains { now < $0 } }
+    }
+
+    /// Counts a problem, and logs it unless it was logged recently.
+    private func report(_ problem: String, _ counter: WritableKeyPath<FlashStatistics, UInt64>) {
+        counts.withLock { $0[keyPath: counter] += 1 }
+        let now = memory.clock.now
+        let isNew = problems.withLock { ends in
+            if let end = ends[problem], now < end { return false }
+            ends[problem] = now.advanced(by: Self.problemTime)
+            return true
+        }
+        if isNew { logger.warning("the flash file \(file.path) \(problem)") }
+    }
+
+    // MARK: Writing
+
+    package var log: FlashLog { buffer.withLock { $0.log } }
+
+    package func append(_ value: UnsafeRawBufferPointer) -> UInt64? {
+        let (position, wakes) = buffer.withLock { buffer in
+            let before = buffer.backlog
+            let position = buffer.append(value)
+            memory.header.record(flashHead: buffer.log.head)
+            let piece = FlashBuffer.pieceBytes
+            return (position, before == 0 || before < piece && buffer.backlog >= piece)
+        }
+        guard position != nil else {
+            report("is slower than the evictions, so some values are dropped", \.skippedValues)
+            return nil
+        }
+        counts.withLock { $0.writtenValues += 1 }
+        if wakes { writer.ring() }
+        return position
+    }
+
+    private func keepWriting() {
+        while true {
+            let end = closed.load(ordering: .relaxed)
+            let (piece, isEmpty) = buffer.withLock { ($0.nextPiece(closed: end), $0.backlog == 0) }
+            guard let (blocks, offset) = piece else {
+                var event = pollfd(fd: writer.descriptor, events: Int16(POLLIN), revents: 0)
+                if poll(&event, 1, isEmpty ? -1 : Self.idleMilliseconds) == 0 {
+                    closed.max(buffer.withLock { $0.closeBlock() }, ordering: .relaxed)
+                }
+                writer.wait()
+                continue
+            }
+            if case let code = file.write(blocks, at: offset), code != 0 {
+                report("cannot be written (\(String(cString: strerror(code))))", \.errors)
+            } else {
+                counts.withLock { $0.writtenBytes += UInt64(blocks.count) }
+            }
+            buffer.withLock { $0.written += UInt64(blocks.count) }
+        }
+    }
+
+    // MARK: Reading
+
+    package var isStalled: Bool {
+        let now = memory.clock.now
+        return reads.withLock { $0.isStalled(at: now) }
+    }
+
+    package func read(_ request: FlashRead) -> Bool {
+        let now = memory.clock.now
+        let isQueued = reads.withLock { reads in
+            guard reads.queue.count < Self.queueLimit, !reads.isStalled(at: now) else {
+                return false
+            }
+            reads.queue.append((request, now))
+            return true
+        }
+        if isQueued { readers.ring() } else { reportSlowRead() }
+        return isQueued
+    }
+
+    private func reportSlowRead() { report("is too slow, so reads miss", \.refusedReads) }
+
+    /// Waits for a request and carries it out; nil if its reply has stopped waiting.
+    private func readNext(by reader: Int) -> FlashResult? {
+        readers.wait()
+        let now = memory.clock.now
+        let next = reads.withLock { reads in
+            reads.begun[reader] = now
+            return reads.queue.popFirst()
+        }
+        defer { reads.withLock { $0.begun[reader] = nil } }
+        guard let (request, since) = next else { return nil }
+        guard request.ticket == nil || now < since.advanced(by: FlashRead.timeout) else {
+            reportSlowRead()
+            return nil
+        }
+        let result = fetch(request)
+        if result.value != nil {
+            counts.withLock {
+                $0.readValues += 1
+                $0.readBytes += UInt64(request.place.count)
+            }
+        } else if log.contains(request.place) {
+            report("has lost or damaged values, so reads miss", \.damagedValues)
+        } else {
+            counts.withLock { $0.overwrittenValues += 1 }
+        }
+        return result
+    }
+
+    private func fetch(_ request: FlashRead) -> FlashResult {
+        let (place, mask) = (request.place, FlashFile.blockBytes - 1)
+        let offset = Int(place.position % file.capacity)
+        let blocks = FlashFile.allocateBlocks(bytes: (offset & mask + place.count + mask) & ~mask)
+        defer { blocks.deallocate() }
+        var value = blocks[..<place.count]
+        if !buffer.withLock({ $0.copy(place, to: blocks) }) {
+            value = blocks[(offset & mask)...].prefix(place.count)
+            if case let code = file.read(blocks, at: offset & ~mask), code != 0 {
+                report("cannot be read (\(String(cString: strerror(code))))", \.errors)
+                value = blocks[..<0]
+            }
+        }
+        return FlashResult(request, UnsafeRawBufferPointer(rebasing: value))
+    }
+}
