@@ -17,6 +17,7 @@ struct Arguments {
           --fault NAME     plant this bug, or all in turn: each must be found, and the seed that
                            finds it must pass without it; list prints the names
           --backups        every cluster backs up some keys
+          --flash          every node has a disk for evicted values, which is slow and fails
           --follow KIND    every cluster follows functions of this kind: ring, mod, jump,
                            rendezvous or rules (default: the seed decides, also on none)
           --trace          print the journal of each seed that fails, or of a single seed
@@ -36,6 +37,7 @@ struct Arguments {
     var fault: String?
     var followedKind: FollowedKind?
     var hasBackups = false
+    var hasFlash = false
     var isTraced = false
     var runsTwice = false
     var measures = false
@@ -49,6 +51,7 @@ struct Arguments {
             switch word {
             case "--trace": isTraced = true
             case "--backups": hasBackups = true
+            case "--flash": hasFlash = true
             case "--first": stopsAtFirst = true
             case "--twice": runsTwice = true
             case "--measure": measures = true
@@ -103,7 +106,7 @@ struct Arguments {
             seed: seed, nodes: sizes[Int(seed % UInt64(sizes.count))], seconds: seconds, bug: bug,
             isTraced: isTraced)
         options.followedKind = followedKind
-        options.hasBackups = hasBackups
+        (options.hasBackups, options.hasFlash) = (hasBackups, hasFlash)
         return options
     }
 }

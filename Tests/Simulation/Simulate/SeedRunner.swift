@@ -28,13 +28,18 @@ struct SeedRunner {
         }
         // Backups or a forced kind of function rule out older releases, replicas and other events.
         let required =
-            arguments.hasBackups
-            ? CoverageEvent.backups : arguments.followedKind.map { _ in CoverageEvent.following }
+            arguments.hasFlash
+            ? CoverageEvent.flash
+            : arguments.hasBackups
+                ? CoverageEvent.backups
+                : arguments.followedKind.map { _ in CoverageEvent.following }
         let missing = (required ?? arguments.simulated.expectedCoverage).filter {
             coverage[$0] == 0
         }
         say("coverage:")
-        for event in arguments.simulated.expectedCoverage { say("  \(event) \(coverage[event])") }
+        for event in arguments.simulated.expectedCoverage
+            + (arguments.hasFlash ? CoverageEvent.flash : [])
+        { say("  \(event) \(coverage[event])") }
         say("digest of all seeds: \(String(digest, radix: 16))")
         for event in missing { say("NEVER MET: \(event)") }
         say("\(passed) seeds passed, \(failed) seeds failed, \(missing.count) events never met")
@@ -118,7 +123,7 @@ struct SeedRunner {
         let planted = bug.map { " --fault \($0.rawValue)" } ?? ""
         let followed =
             (options.followedKind.map { " --follow \($0.rawValue)" } ?? "")
-            + (options.hasBackups ? " --backups" : "")
+            + (options.hasBackups ? " --backups" : "") + (options.hasFlash ? " --flash" : "")
         say("seed \(report.seed) FAILED at \(violation)")
         say(
             "  replay: kiln-simulate --protocol \(arguments.simulated.rawValue) --seeds "

@@ -5,6 +5,7 @@ import Placement
 import Primitives
 import Routing
 import SWIM
+import Storage
 
 /// A message between control planes; a class, so that the event queue only moves a pointer.
 final class ControlPacket {
@@ -97,6 +98,8 @@ enum ClusterAction {
     case backup(LoopAddress, BackupReport)
     /// A control plane learns that its node has renewed its items for a crossing.
     case itemsRestamped(LoopAddress, epoch: UInt64)
+    /// A disk has read a value.
+    case flashRead(LoopAddress, FlashRead)
     case link(LinkEvent)
     case replies(ClusterReplies)
     /// A client's flush reaches its node's control plane.
@@ -143,6 +146,7 @@ extension ClusterAction {
             24 &<< 32 ^ UInt64(machine) ^ report.id &<< 8
         case .backup(let loop, let report): 71 &<< 32 ^ loop.summary ^ report.id &<< 40
         case .itemsRestamped(let loop, let epoch): 70 &<< 32 ^ loop.summary ^ epoch &<< 40
+        case .flashRead(let loop, let read): 72 &<< 32 ^ loop.summary ^ read.place.position &<< 40
         case .link(let event): 10 &<< 32 ^ event.owner.summary ^ event.connection &<< 40
         case .replies(let replies):
             11 &<< 32 ^ UInt64(replies.connection.client) ^ UInt64(replies.bytes.count) &<< 16

@@ -19,6 +19,7 @@ final class ClusterMemory: NearHost {
     var fetches: NearFetches?
     var regions: [NearMemory] = []
     var progress = HandOffProgress()
+    var flash: ClusterFlash?
     /// The deletes that the process owes.
     var outages = OutageLedger()
     /// The clients' flushes in flight, and the observer's records of them.

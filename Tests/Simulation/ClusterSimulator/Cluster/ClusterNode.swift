@@ -37,6 +37,8 @@ final class ClusterNode {
     var lastVoters: [NodeID] = []
     /// The files in which items survive a restart.
     var keeper = ItemKeeper()
+    /// The disk for evicted values, in a run with flash.
+    var flash: ClusterFlash?
     /// The state that waits for the next process, during a restart in place.
     var handover: Handover?
     /// The newest peer protocol version of the installed release; it changes only at a start.

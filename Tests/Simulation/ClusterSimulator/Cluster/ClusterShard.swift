@@ -146,6 +146,8 @@ extension ShardInstance {
         var reply = ReplyBuffer(capacity: 128)
         let word = key.span.bytes
         retrieve(.gets, key: word, hash: KeyHash(of: word), exptime: 0, at: now, reply: &reply)
-        return ClusterReply.hit(Array(reply.bytes.unsafeBytes))
+        let (gaps, bytes) = ([reply.gap].compactMap(\.self), Array(reply.bytes.unsafeBytes))
+        let values = gaps.map { store.writtenValue(at: $0.place) }
+        return ClusterReply.hit(ValueGap.fill(gaps, with: values, in: bytes, base: 0))
     }
 }

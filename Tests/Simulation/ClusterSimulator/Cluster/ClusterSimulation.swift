@@ -40,6 +40,8 @@ enum ClusterSimulation {
                 try cluster.judgeLocks()
                 try cluster.judgeDebts()
             }
+            // The drills expect that no item is lost by itself.
+            guard !options.hasFlash else { return report(on: &cluster, violation: nil) }
             try cluster.loseMachines()
             // The other drills run without backups.
             guard !options.hasBackups else { return report(on: &cluster, violation: nil) }

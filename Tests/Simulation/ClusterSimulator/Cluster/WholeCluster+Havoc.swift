@@ -305,11 +305,17 @@ extension WholeCluster {
             let shard = process.shards[number % Self.shardsPerNode]
             guard shard.evict(key, at: clock(of: index)) else { continue }
             world.coverage.add(.evictions)
-            backups.evictedAt[number] = world.now
-            process.arrival?.evicted.insert(number)
-            process.arrival?.received[number] = nil
+            noteEviction(of: number, process)
             world.note("\(nodes[index].name) has no room for key-\(number)")
         }
+        disturbFlash(on: index)
+    }
+
+    /// Tells the observers that a process has lost an item by itself.
+    mutating func noteEviction(of key: Int, _ process: ClusterProcess) {
+        backups.evictedAt[key] = world.now
+        process.arrival?.evicted.insert(key)
+        process.arrival?.received[key] = nil
     }
 
     /// Splits an arc at a key, as an operator would for a hot key.

@@ -75,6 +75,7 @@ public enum CoverageEvent: Int, CaseIterable, Sendable {
     case readsAtLaggingLeaders
     // Backups
     case repliesHeld, writesBackedUp, backupReads, backupsStuck, backupMessagesDelayed
+    case valuesDemoted, valuesRead, valuesLoaded, valuesLost, flashStalls
     case machinesLostWithBackups
 }
 
@@ -116,6 +117,11 @@ extension CoverageEvent {
     public static let backups: [CoverageEvent] = [
         .repliesHeld, .writesBackedUp, .backupReads, .backupsStuck, .backupMessagesDelayed,
         .machinesLostWithBackups,
+    ]
+
+    /// The events of a cluster with flash.
+    public static let flash: [CoverageEvent] = [
+        .valuesDemoted, .valuesRead, .valuesLoaded, .valuesLost, .flashStalls,
     ]
 
     /// Events of a near node and its programs.

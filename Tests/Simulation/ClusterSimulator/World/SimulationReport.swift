@@ -16,6 +16,8 @@ public struct SimulationOptions: Sendable {
     public var followedKind: FollowedKind?
     /// True if every simulated cluster has backups; otherwise the seed decides.
     public var hasBackups = false
+    /// True if every simulated node has a disk for evicted values.
+    public var hasFlash = false
 
     /// Creates the options for one run.
     public init(

@@ -6,6 +6,7 @@ import MemcacheProtocol
 import Placement
 import Primitives
 import Routing
+import Storage
 
 /// Gives a router access to its process's state and queues its events for the simulator.
 final class ClusterHost: RouterHost {
@@ -25,6 +26,7 @@ final class ClusterHost: RouterHost {
     }
 
     var near: (any NearHost)? { memory.fetches == nil ? nil : memory }
+    var flash: (any FlashDevice)? { memory.flash }
     var count: Int { memory.shards.count }
     var owesDeletes: Bool { memory.outages.count > 0 }
     var leaseCells: LeaseCells? { memory.leases.cells }

@@ -203,6 +203,7 @@ extension WholeCluster {
         _ frame: ClusterFrame?, _ loop: ClusterLoop
     ) throws(Finding) -> Bool {
         let (key, shard) = (keys[operation.key], loop.shard(of: hashes[operation.key]))
+        demote(operation.key, on: loop.address.machine)
         let (notBefore, start) = (loop.host.memory.bound(notBefore), loop.reply.bytes.count)
         let hotReply = loop.hotReply(for: hashes[operation.key]) {
             end.wire(of: operation).withCommand(key, isPart: isPart) {

@@ -24,6 +24,7 @@ extension WholeCluster {
 
     /// Delivers a router's events and carries out its effects.
     mutating func carryOut(_ loop: ClusterLoop) throws(Finding) {
+        scheduleFlashReads(of: loop)
         try takeNews(of: loop)
         while let effect = loop.router.nextEffect() {
             switch effect {

@@ -14,6 +14,7 @@ struct ShardItem: Equatable {
     var cas: UInt64
     var value: [UInt8]
     var isStub: Bool
+    var isOnFlash: Bool
 }
 
 extension ClusterShard {
@@ -22,7 +23,8 @@ extension ClusterShard {
         shard.store.find(key.span.bytes, hash: hash, at: now, notBefore: .lowest).map {
             ShardItem(
                 version: $0.attributes.version, cas: $0.attributes.cas,
-                value: Array($0.valueBytes), isStub: $0.attributes.state.contains(.stub))
+                value: shard.store.wholeValue(of: $0), isStub: $0.attributes.state.contains(.stub),
+                isOnFlash: $0.isOnFlash)
         }
     }
 }
@@ -135,7 +137,9 @@ extension WholeCluster {
             }
             let name = "m\(loop.address.machine) makes \(String(describing: new)) of \(old)"
             guard let new else {
-                guard counts, ledger.latest(key)?.version == old.cas else { continue }
+                // A hand-off removes the values that a stalled disk cannot deliver.
+                let isStalled = old.isOnFlash && process.memory.flash?.isStalled == true
+                guard counts, !isStalled, ledger.latest(key)?.version == old.cas else { continue }
                 throw Finding("a purge spares what its node serves", "key-\(key): \(name)")
             }
             // Deferred commands change values or grant fills, and a warm return renews the items

@@ -1,0 +1,82 @@
+// Moves values to the nodes' disks, and makes those disks misbehave. The checks are the usual ones:
+// to the observer, a value that a disk has lost is an evicted item.
+import DataPlane
+import Primitives
+import Routing
+import Storage
+
+extension WholeCluster {
+    /// Gives a new process its machine's disk, which may lack the last writes.
+    mutating func attachFlash(to memory: ClusterMemory, of node: ClusterNode) {
+        guard options.hasFlash else { return }
+        let flash = node.flash ?? ClusterFlash(capacity: Int(disks.within(40...600)))
+        (node.flash, memory.flash, flash.reads) = (flash, flash, [])
+        for shard in memory.shards { shard.shard.store.flashDevice = flash }
+        if !isAtPeace, disks.chance(permille: 300) { damage(flash) }
+    }
+
+    private mutating func damage(_ flash: ClusterFlash) {
+        for _ in 0..<flash.bytes.count / 20 { flash.bytes[disks.below(flash.bytes.count)] ^= 1 }
+    }
+
+    /// Sometimes moves a key's value to flash, as eviction would.
+    mutating func demote(_ key: Int, on machine: Int) {
+        let word = keys[key]
+        guard let flash = nodes[machine].flash, let process = nodes[machine].process,
+            disks.chance(permille: 400),
+            process.shards[key % Self.shardsPerNode].shard.store.demote(
+                word.span.bytes, hash: hashes[key], at: clock(of: machine))
+        else { return }
+        world.coverage.add(.valuesDemoted)
+        world.note("m\(machine) moves key-\(key) to flash")
+        if !flash.keys.contains(key) { flash.keys.append(key) }
+        noteFlashLosses(on: machine)
+    }
+
+    /// Moves many of a node's values to flash, and sometimes damages or stalls its disk.
+    mutating func disturbFlash(on machine: Int) {
+        guard let flash = nodes[machine].flash else { return }
+        for key in keys.indices { demote(key, on: machine) }
+        guard !isAtPeace else { return }
+        if disks.chance(permille: 100) { damage(flash) }
+        guard disks.chance(permille: 100), world.now >= flash.stall.upperBound else { return }
+        world.coverage.add(.flashStalls)
+        flash.stall = world.now..<world.now + disks.within(100_000_000...3_000_000_000)
+    }
+
+    /// Schedules the ends of the reads that a loop has begun.
+    mutating func scheduleFlashReads(of loop: ClusterLoop) {
+        guard let flash = loop.host.memory.flash else { return }
+        for read in flash.reads {
+            var address = loop.address
+            address.loop = read.loop % Self.loopsPerNode
+            let isSlow = !isAtPeace && disks.chance(permille: 100)
+            let delay = disks.within(20_000...(isSlow ? 400_000_000 : 2_000_000))
+            world.schedule(
+                .flashRead(address, read), after: max(0, flash.stall.upperBound - world.now) + delay
+            )
+        }
+        flash.reads = []
+        flash.isStalled = flash.stall.dropFirst(500_000_000).contains(world.now)
+        noteFlashLosses(on: loop.address.machine)
+    }
+
+    /// Delivers what the disk has at the end of a read.
+    mutating func finish(_ read: FlashRead, at address: LoopAddress) {
+        guard let result = nodes[address.machine].flash?.finish(read) else { return }
+        world.coverage.add(read.ticket == nil ? .valuesLoaded : .valuesRead)
+        if result.value == nil { world.coverage.add(.valuesLost) }
+        put(.mail(.value(result)), address)
+    }
+
+    private mutating func noteFlashLosses(on machine: Int) {
+        guard let flash = nodes[machine].flash, let process = nodes[machine].process else { return }
+        for key in flash.keys {
+            let shard = process.shards[key % Self.shardsPerNode]
+            let item = shard.item(keys[key], hashes[key], at: clock(of: machine))
+            guard item?.isOnFlash != true, !shard.isLoading else { continue }
+            flash.keys.removeAll { $0 == key }
+            if item == nil { noteEviction(of: key, process) }
+        }
+    }
+}
