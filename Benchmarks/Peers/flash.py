@@ -1,0 +1,186 @@
+#!/usr/bin/env python3
+"""Misses, bytes written, memory and CPU time of the flash tier, next to memcached's extstore."""
+
+import argparse
+import mmap
+import os
+import random
+import statistics
+import sys
+import tempfile
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
+from common.costs import bench, run_load
+from common.page import show_table, write_page
+from common.report import add_markdown_option, arguments, in_turn, progress
+from common.servers import Server
+from common.targets import Verdict, at_most, conclude
+from Peers.miss_ratio import Workload, popular
+from Peers.traces import CREDITS, TRACES, read_keys, reads
+
+SERVER_CPUS, GENERATOR_CPUS = {0}, {1}
+MEMORY_MIB, FILE_MIB, VALUE_BYTES, KEY_BYTES = 256, 2_048, 16 << 10, 24
+#: The least memory with which extstore keeps its own buffers, and a file of eight times that.
+SMALL_MIB = (64, 512)
+Result = tuple[list[str], list[Verdict]]
+
+
+@contextmanager
+def started(program: str, sizes: tuple[int, int], options: argparse.Namespace) -> Iterator[tuple[Server, Path]]:
+    """Starts a server with this memory and a new file of this size."""
+    with tempfile.TemporaryDirectory(dir=options.directory) as folder:
+        path = Path(folder) / "flash"
+        extra = ("-o", f"ext_path={path}:{sizes[1]}m")
+        with Server(program, program, memory_mb=sizes[0], cpus=SERVER_CPUS, extra=extra) as server:
+            yield server, path
+
+
+def count(server: Server, name: str) -> int:
+    return int(server.stats()[name])
+
+
+def replay(server: Server, rows: list[tuple[str, int, int, int]]) -> tuple[float, int]:
+    """Reads the rows' keys and stores those that miss; returns the share of misses and the bytes stored."""
+    with tempfile.NamedTemporaryFile("w", suffix=".csv") as trace:
+        trace.write("op,key,size\n" + "".join(f"{op},key:{key:020},{size}\n" for op, key, size, _ in rows))
+        trace.flush()
+        sets, received = count(server, "cmd_set"), count(server, "bytes_read")
+        bench(f"127.0.0.1:{server.port}", ["--fill", "--clients", "4", "--trace", trace.name], GENERATOR_CPUS)
+    # extstore counts a value that it has lost as a hit, so count the client's writes.
+    sets = count(server, "cmd_set") - sets
+    commands = (len(rows) + sets) * (KEY_BYTES + 6) + sets * 12
+    return sets / len(rows), count(server, "bytes_read") - received - commands
+
+
+def missing(options: argparse.Namespace) -> Result:
+    loads: dict[str, tuple[Workload, tuple[int, int]]] = {
+        "Zipf, 16 KiB": (popular(400_000, options.reads, VALUE_BYTES, VALUE_BYTES), (MEMORY_MIB, FILE_MIB)),
+        "Zipf, 1 kB": (popular(1_500_000, options.reads, 1_000, 1_000), SMALL_MIB),
+    }
+    for name in ("orm-busy.trace", "OLTP.lis") if options.traces else ():
+        loads[Path(name).stem] = (reads(read_keys(options.traces, name)[: options.reads], TRACES[name]), SMALL_MIB)
+    table, verdicts = [], []
+    for name, (workload, sizes) in loads.items():
+        progress(name)
+        rows, misses, wear = list(workload(random.Random(1))), [], []
+        for program in (options.ours, options.peer):
+            with started(program, sizes, options) as (server, _):
+                _, stored = replay(server, rows[: len(rows) // 4])
+                share, more = replay(server, rows[len(rows) // 4 :])
+                misses.append(share)
+                wear.append(count(server, "extstore_bytes_written") / (stored + more))
+        table.append([name, f"{sizes[0]} + {sizes[1]:,}", *(f"{m:.1%}" for m in misses), *(f"{w:.2f}" for w in wear)])
+        verdicts.append(at_most(f"{name}: misses over extstore's", misses[0] / misses[1], 1))
+        verdicts.append(at_most(f"{name}: bytes written for each byte set", wear[0], 1.2))
+    text = f"""Four clients make up to {options.reads:,} reads, and store each key that misses. Misses count after the
+        first quarter. The Zipf loads have an exponent of 0.9, over 400,000 and 1,500,000 keys."""
+    columns = ["load", "MiB", "misses", "extstore", "bytes written for each byte set", "extstore"]
+    return [text, show_table(columns, table), CREDITS if options.traces else ""], verdicts
+
+
+def data(keys: int) -> list[str]:
+    return ["--key-count", str(keys), "--key-size", str(KEY_BYTES), "--value-size", str(VALUE_BYTES), "--warmup", "0"]
+
+
+def store(server: Server, keys: int, bytes_per_second: float) -> None:
+    """Stores each key once, at a fixed rate."""
+    words = ["--ratio", "1:0", "--keys", "sequential", "--clients", "1", "--requests", str(keys)]
+    bench(f"127.0.0.1:{server.port}", [*data(keys), *words, "--rate", str(int(bytes_per_second / VALUE_BYTES))])
+    time.sleep(1)
+
+
+def empty_page_cache(path: Path) -> None:
+    with path.open("rb") as file:
+        os.fsync(file.fileno())
+        os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+
+
+def cost_of_hit(server: Server, path: Path, keys: int, together: int, seed: int) -> float:
+    """Returns the CPU time of the random reads in microseconds, for each one that has reached the disk."""
+    empty_page_cache(path)
+    before = count(server, "extstore_objects_read")
+    words = ["--ratio", "0:1", "--keys", "uniform", "--clients", "4", "--mget", str(together), "--seed", str(seed)]
+    costs = run_load([server], [*data(keys), *words, "--requests", str(keys // 20 // together)], GENERATOR_CPUS)
+    return float(costs.cpu_us * costs.run["requests"] / (count(server, "extstore_objects_read") - before))
+
+
+def reading(options: argparse.Namespace) -> Result:
+    keys, sizes = 100_000, (SMALL_MIB[0], FILE_MIB)
+    with started(options.ours, sizes, options) as ours, started(options.peer, sizes, options) as peer:
+        for server, _ in (ours, peer):
+            store(server, keys, 80e6)
+        rows, verdicts = [], []
+        for together in (1, 16):
+            progress(f"{together} keys a get")
+            found: dict[Server, list[float]] = {ours[0]: [], peer[0]: []}
+            for pair in range(options.pairs):
+                for server, path in in_turn([ours, peer], pair):
+                    found[server].append(cost_of_hit(server, path, keys, together, together * 100 + pair))
+            ratio = statistics.median(a / b for a, b in zip(*found.values(), strict=True))
+            rows.append([together, *(f"{statistics.median(costs):.0f}" for costs in found.values()), f"{ratio:.2f}"])
+            verdicts.append(at_most(f"CPU for a hit from disk at {together} keys, over extstore's", ratio, 0.8))
+    text = f"""Each server has `-m {sizes[0]}` and {keys:,} values of 16 KiB. The page cache is emptied before each of
+        {options.pairs} rounds of random reads, in which the servers take turns."""
+    return [text, show_table(["keys in a `get`", "CPU for a hit from disk, us", "extstore", "ratio"], rows)], verdicts
+
+
+def write_rate(options: argparse.Namespace) -> float:
+    """Returns the bytes a second that the device writes in pieces of 1 MiB."""
+    with tempfile.NamedTemporaryFile(dir=options.directory) as file:
+        descriptor, piece = os.open(file.name, os.O_WRONLY | os.O_DIRECT), mmap.mmap(-1, 1 << 20)
+        os.posix_fallocate(descriptor, 0, 1 << 30)
+        start = time.monotonic()
+        for _ in range(1 << 10):
+            os.write(descriptor, piece)
+        os.close(descriptor)
+        return (1 << 30) / (time.monotonic() - start)
+
+
+def filling(options: argparse.Namespace) -> Result:
+    keys, rate = 100_000, write_rate(options)
+    with Server("ours", options.ours, memory_mb=MEMORY_MIB) as plain:
+        store(plain, keys // 4, rate / 2)
+        without = plain.memory_kib()
+    with started(options.ours, (MEMORY_MIB, FILE_MIB), options) as (server, _):
+        store(server, keys, rate / 2)
+        growth, stats = (server.memory_kib() - without) / 1_024, server.stats()
+    items, on_flash = int(stats["curr_items"]), int(stats["extstore_objects_used"])
+    # An item in memory has a header of 16 bytes. The whole index counts for the items on flash.
+    in_memory = (items - on_flash) * (16 + KEY_BYTES + VALUE_BYTES)
+    each = (int(stats["bytes"]) - in_memory + int(stats["hash_bytes"])) / on_flash
+    text = f"""The device writes {rate / 1e6:,.0f} MB a second. Of {keys:,} values of 16 KiB stored at half that rate,
+        Kiln keeps {items:,}. An item on flash takes {each:.0f} bytes of memory with a key of {KEY_BYTES} bytes, and the
+        node has {growth:.1f} MiB more resident memory than one without flash."""
+    return [text], [
+        at_most("items lost at half the device's write rate", keys - items, 0),
+        at_most("bytes of memory for an item on flash", each, 80),
+        at_most("MiB of resident memory beyond a node without flash", growth, 10),
+    ]
+
+
+PLAYS = {"misses": missing, "reads": reading, "fill": filling}
+
+
+def main() -> None:
+    parser = arguments(__doc__, pairs=5)
+    add_markdown_option(parser)
+    parser.add_argument("--plays", nargs="+", choices=list(PLAYS), default=list(PLAYS), help="what to measure")
+    parser.add_argument("--directory", default="/var/tmp", help="a folder on the device to measure")
+    parser.add_argument("--traces", type=Path, help="the folder of traces.py, to replay two of its traces too")
+    parser.add_argument("--reads", type=int, default=1_000_000, help="the reads of each load")
+    options = parser.parse_args()
+    blocks, verdicts = ["Both servers have one thread, one core, and their defaults."], []
+    for name in options.plays:
+        text, found = PLAYS[name](options)
+        blocks += text
+        verdicts += found
+    write_page(options, "Flash", blocks, verdicts)
+    conclude("flash", options, {}, verdicts)
+
+
+if __name__ == "__main__":
+    main()
