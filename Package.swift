@@ -213,7 +213,7 @@ let package = Package(
         tests("HandoverTests", ["Handover", "Primitives", "SchemaChecks"]),
         tests("TextFilesTests", ["TextFiles"]),
         tests("MemcacheProtocolTests", ["MemcacheProtocol", "Primitives"]),
-        tests("StorageTests", ["Storage", "Primitives"]),
+        tests("StorageTests", ["Storage", "Primitives", "TestScripts"]),
         tests(
             "DataPlaneTests",
             [

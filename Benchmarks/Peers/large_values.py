@@ -18,7 +18,7 @@ from common.targets import at_most, conclude
 
 MEMORY_MB = 512
 SERVER_CPUS, GENERATOR_CPUS = {0}, {1}
-CLIENTS = 8
+CLIENTS, WARMING_SECONDS = 8, 1.5
 SIZES = (1_000, 10_000, 60_000, 100_000, 300_000, 1_000_000)
 #: The bytes of all keys of one size, which is more than a CPU's caches hold.
 DATA_BYTES = 200_000_000
@@ -103,7 +103,9 @@ def main() -> None:
                     statistics.median(a.cpu_us / b.cpu_us for a, b in zip(found[way], found["peer"], strict=True))
                     for way in ("local", "forwarded")
                 )
-                faults = statistics.median(costs.faults for costs in found["forwarded"])
+                # A node frees its buffers while the others take their turns, so warm it up again.
+                measure(ways["forwarded"], case, WARMING_SECONDS)
+                faults = measure(ways["forwarded"], case, options.seconds).faults
                 peer = statistics.median(costs.cpu_us for costs in found["peer"])
                 rows.append([case.name, f"{peer:.1f}", f"{local:.2f}", f"{forwarded:.2f}", f"{faults:.2f}"])
                 figures[case.name] = {"peer_us": peer, "local": local, "forwarded": forwarded, "faults": faults}

@@ -14,6 +14,15 @@ import Testing
         #expect(report.coverage[.hits] > 50 && report.coverage[.writesAnswered] > 50)
     }
 
+    @Test(arguments: [false, true])
+    func everyPropertyHoldsWithFlash(hasBackups: Bool) {
+        var options = SimulationOptions(seed: 2, nodes: 3, seconds: 30)
+        (options.hasFlash, options.hasBackups) = (true, hasBackups)
+        let report = SimulatedProtocol.cluster.run(options)
+        #expect(report.violation == nil)
+        #expect(report.coverage[.valuesRead] > 50 && report.coverage[.valuesLost] > 0)
+    }
+
     /// Seed 7336 recalls copies during a restart in place, and seed 8807 has a suspicion while the
     /// cluster forms.
     @Test(arguments: [(7_336, 3), (8_807, 5)] as [(UInt64, Int)])

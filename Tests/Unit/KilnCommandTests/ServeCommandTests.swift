@@ -150,6 +150,13 @@ import Testing
             $0.enabled.dumps = false
             $0.enabled.watch = false
         },
+        Case("--flash /a:b:2T -o ext_path=/c:1g:compact,ext_path=/d:1") {
+            $0.flash = FlashSettings(argument: "/a:b:2048g")
+            $0.ignoredOptions = [
+                "-o ext_path=/d:1 (\(FlashSettings.rule))",
+                "-o ext_path=/c (a node has one flash file)",
+            ]
+        },
         Case("--disable-watch") { $0.enabled.watch = false },
         Case("-P /tmp/pid -u nobody") {
             $0.pidFile = "/tmp/pid"
@@ -191,10 +198,12 @@ import Testing
             $0.leavesCoreDumps = true
             $0.prefixDelimiter = UInt8(ascii: "/")
             $0.tracksSizes = true
+            $0.flash = FlashSettings(argument: "/a:1024m")
+            $0.flash?.isRequired = false
             $0.memoryFile = "/dev/shm/a"
             $0.ignoredOptions = [
                 "-N 2",
-                "-o ext_path=/a:1G (there is no disk cache)",
+                
                 "-o idle_timeot=5 (memcached has no such option; did you mean idle_timeout?)",
             ]
         },

@@ -1,6 +1,7 @@
 import Primitives
 import Testing
 
+@testable import DataPlane
 @testable import Routing
 
 struct HandOffBudgetTests {
@@ -29,6 +30,33 @@ struct HandOffBudgetTests {
         arguments: [[5_000], [150_000, 1_060_000]] as [[Int64]])
     func usesItsShare(pauses: [Int64]) {
         #expect(abs(share(pauses: pauses) - 1.0 / 6) < 0.005)
+    }
+
+    /// Returns the microseconds after a whole slice until the next is due.
+    private func pause(of budget: inout HandOffBudget, at now: inout Instant, served: UInt64) -> Int {
+        budget.begin(at: now)
+        now = now.advanced(by: .nanoseconds(HandOffBudget.sliceNanoseconds))
+        budget.end(at: now, served: served)
+        let pause = (0...).first { budget.isDue(at: now.advanced(by: .microseconds($0))) } ?? 0
+        now = now.advanced(by: .microseconds(pause))
+        return pause
+    }
+
+    @Test func thePauseFollowsTheRequestsAtBothEnds() {
+        var (source, now) = (HandOffBudget(), Instant(nanoseconds: Self.second))
+        source.skipPause(at: now)
+        let pauses = [0, 2, 1_000, 1_000].map { pause(of: &source, at: &now, served: $0) }
+        #expect(pauses[0] == 0 && pauses[2] == 750 && pauses[3] == 0 && source.isIdle)
+        let answer = HandOffHeader(.applied, id: 1, stream: 0, of: 1, attempt: 1, number: 1)
+        var (target, output) = (HandOffBudget(), ByteWriter(capacity: 256))
+        target.append(answer, as: .handOff, epoch: 1, served: 500, to: &output)
+        let payload = Array(output.unsafeBytes[PeerFrame.headerBytes...])
+        // The previous release's answer lacks the last byte, and counts as busy too.
+        for bytes in [payload, payload.dropLast()] {
+            source.hear(answer, in: bytes.span.bytes)
+            let waited = pause(of: &source, at: &now, served: 1_000)
+            #expect(waited > 500 && !source.isIdle)
+        }
     }
 
     @Test func aLongPauseEarnsOnlyOneMoreSlice() {

@@ -1,24 +1,19 @@
 import Primitives
-import Routing
 import Testing
 
-@Suite struct SendBufferTests {
-    /// A link that is never idle still frees the bytes that it has sent.
-    @Test func sentBytesAreFreedWhileMoreWait() {
-        let output = SendBuffer()
-        let piece = [UInt8](repeating: 7, count: 1 << 20)
-        for number in 0..<200 {
-            output.bytes.append(piece.span.bytes)
-            output.bytes.append(UInt8(truncatingIfNeeded: number))
-            guard output.unsent > 2 * piece.count else { continue }
-            output.markSent(piece.count + 1)
-            output.dropSent()
-            #expect(output.bytes.count <= 5 * piece.count)
-            #expect(output.unsentBytes.count == piece.count + 1)
+@testable import Routing
+
+struct SendBufferTests {
+    @Test("a large command follows the waiting bytes, whatever the socket takes", arguments: [0, 2, 3, 1_000, 40_003])
+    func keepsTheRest(taken: Int) {
+        let (buffer, large) = (SendBuffer(), (0..<40_000).map { UInt8(truncatingIfNeeded: $0) })
+        var sent: [UInt8] = []
+        buffer.sendAtOnce = { first, second in
+            sent = Array((Array(first) + second).prefix(taken))
+            return sent.count
         }
-        #expect(output.unsentBytes.last == 199)
-        output.markSent(output.unsent)
-        output.dropSent()
-        #expect(output.bytes.count == 0 && output.bytes.capacity <= 4 * piece.count)
+        buffer.bytes.append("abc")
+        large.withUnsafeBytes { buffer.append(large: $0) }
+        #expect(sent.count == taken && sent + buffer.unsentBytes == Array("abc".utf8) + large)
     }
 }

@@ -71,6 +71,7 @@ extension Store {
         }
         check(seen.items == index.itemCount, "items in segments", location)
         check(seen.liveBytes == counts.liveBytes, "live bytes", location)
+        check(seen.references == flash.references, "references", location)
         check(seen.usedBytes == usedBytes, "used bytes", location)
         check(seen.slots == counts.slots, "slots", location)
         check(seen.pendingBytes == counts.pendingBytes, "pending", location)
@@ -82,7 +83,7 @@ extension Store {
     }
 
     private func checkQueues(_ seen: inout StoreSums, _ location: SourceLocation) {
-        var mainSlots = 0
+        var (mainSlots, referenceSlots) = (0, 0)
         var heads: [UInt32] = []
         queues.forEachHead { heads.append($0) }
         check(heads == queues.ends.map(\.head).filter { $0 != 0 }, "occupied queues", location)
@@ -96,6 +97,7 @@ extension Store {
                 check(known.state == .sealed, "known.state == .sealed", location)
                 check(known.queue == queue, "a segment is in its queue", location)
                 if known.isMain { mainSlots += Int(known.runCount) }
+                if known.holdsReferences { referenceSlots += Int(known.runCount) }
                 check(known.sequence > sequence, "known.sequence > sequence", location)
                 check(
                     known.liveItems > 0 || known.pins > 0, "known.liveItems > 0 || known.pins > 0",
@@ -108,6 +110,7 @@ extension Store {
             check(queues.ends[queue].tail == previous, "a queue's tail", location)
         }
         check(mainSlots == queues.mainSlots, "main slots", location)
+        check(referenceSlots == queues.referenceSlots, "slots of references", location)
     }
 
     /// Adds up one segment's items from their bytes and compares with its info.
@@ -140,6 +143,7 @@ extension Store {
         check(items == Int(known.liveItems), "live items of \(slot)", location)
         check(bytes == known.liveBytes, "live bytes of \(slot)", location)
         seen.items += items
+        if known.holdsReferences { seen.references += items }
         seen.liveBytes += bytes
         seen.usedBytes += Int(known.usedBytes)
         seen.slots += Int(known.runCount)
@@ -188,6 +192,7 @@ struct StoreSums {
     var pendingBytes = 0
     var slots = 0
     var spares = 0
+    var references = 0
 }
 
 /// Checks a condition without the macro's overhead, which matters over a million calls.

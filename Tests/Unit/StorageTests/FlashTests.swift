@@ -1,0 +1,129 @@
+import Primitives
+import TestScripts
+import Testing
+
+@testable import Storage
+
+struct FlashTests {
+    private func value(_ key: Int, bytes: Int = 1_000) -> [UInt8] {
+        Array("<\(key)>".utf8) + Array(repeating: 120, count: bytes)
+    }
+
+    @Test("evicted values are found on flash, whether packed or in runs", arguments: [600, 20_000])
+    func keepsWhatFits(bytes: Int) {
+        let (bed, count) = (FlashBed(flashBytes: 4 << 20), (3 << 20) / bytes)
+        for key in 0..<count { bed.set(key, value(key, bytes: bytes)) }
+        #expect((0..<count).allSatisfy { bed.value($0) == value($0, bytes: bytes) })
+        let onFlash = (0..<count).count { bed.item($0)?.isOnFlash == true }
+        let (evictions, references) = (bed.store.statistics.evictions, bed.store.referenceCount)
+        #expect(evictions == 0 && references == onFlash && onFlash > count / 2)
+        bed.store.checkInvariants(pool: bed.pool)
+    }
+
+    @Test func smallValuesAndCountersAreNotWritten() {
+        let bed = FlashBed(flashBytes: 4 << 20)
+        for key in 0..<4_000 {
+            let counter = Array("42".utf8) + Array(repeating: 32, count: 600)
+            bed.set(key, key % 2 == 0 ? value(key, bytes: 400) : counter)
+        }
+        let evictions = bed.store.statistics.evictions
+        #expect(evictions > 0 && bed.flash.writtenBytes == 0)
+    }
+
+    @Test func referencesThatTheLogHasPassedAreRemoved() {
+        let bed = FlashBed(flashBytes: 1 << 20)
+        for key in 0..<8_000 { bed.set(key, value(key)) }
+        #expect(bed.item(0) == nil)
+        while bed.store.maintain(at: bed.now) {}
+        let (references, served) = (bed.store.referenceCount, (0..<8_000).count { bed.item($0) != nil })
+        #expect(references < 2_000 && served > 1_500)
+        bed.store.checkInvariants(pool: bed.pool)
+    }
+
+    @Test func referencesTakeHalfOfTheMemoryAtMost() {
+        let bed = FlashBed(flashBytes: 32 << 20)
+        for key in 0..<30_000 { bed.set(key, value(key, bytes: 520)) }
+        let (references, all) = (bed.store.queues.referenceSlots, bed.store.counts.slots)
+        #expect((all / 3...all / 2 + 2 * bed.pool.geometry.segmentSlots).contains(references))
+        #expect(bed.value(0) == nil && bed.value(25_000) == value(25_000, bytes: 520))
+    }
+
+    @Test func aValueThatWasReadBackIsWrittenAgainOnlyBeforeItIsOverwritten() throws {
+        let bed = FlashBed(flashBytes: 10_500)
+        func cycle() throws -> Int {
+            let loads = bed.store.load(try #require(bed.item(0)))
+            bed.finishRead()
+            #expect(loads && bed.item(0)?.isOnFlash == false)
+            let before = bed.flash.writtenBytes
+            bed.demote(0)
+            return bed.flash.writtenBytes - before
+        }
+        bed.set(0, value(0))
+        bed.demote(0)
+        #expect(try cycle() == 0)
+        for key in 1...8 { #expect(bed.set(key, value(key)) && bed.demote(key)) }
+        #expect(try cycle() == value(0).count)
+    }
+
+    @Test func aLateReadChangesNothing() throws {
+        let bed = FlashBed(flashBytes: 1 << 20)
+        for key in 0...2 {
+            #expect(bed.set(key, value(key)) && bed.demote(key))
+            _ = bed.store.load(try #require(bed.item(key)))
+        }
+        bed.store.minVersion = Version(value: 2)
+        bed.store.remove(try #require(bed.item(1)))
+        #expect(bed.set(2, value(7)) && bed.demote(2))
+        for _ in 0...2 { bed.finishRead() }
+        #expect([0, 1, 2].map(bed.value) == [nil, nil, value(7)])
+    }
+
+    @Test func additionsSurroundAValueOnFlashAndAreJoinedWithIt() {
+        let bed = FlashBed(flashBytes: 1 << 20)
+        #expect(bed.set(0, value(0)) && bed.demote(0))
+        for (byte, atFront) in [(1, true), (2, false), (3, true), (4, false)] as [(UInt8, Bool)] {
+            #expect(bed.extend(0, with: [byte], atFront: atFront))
+        }
+        bed.touch(0, flags: 9)
+        let whole = [3, 1] + value(0) + [2, 4]
+        #expect(bed.item(0)?.isOnFlash == true && bed.value(0) == whole)
+        #expect(!bed.extend(0, with: value(0, bytes: 65_000), atFront: false))
+        bed.finishRead()
+        #expect(bed.item(0)?.isOnFlash == false && bed.value(0) == whole)
+        #expect(bed.item(0)?.attributes.flags == 9)
+    }
+
+    @Test func aDamagedValueOrAStalledDeviceCostsTheItem() throws {
+        let bed = FlashBed(flashBytes: 1 << 20)
+        for key in 0...1 { #expect(bed.set(key, value(key)) && bed.demote(key)) }
+        bed.flash.file[500] ^= 1
+        _ = bed.store.load(try #require(bed.item(0)))
+        bed.finishRead()
+        bed.flash.isStalled = true
+        let loads = bed.store.load(try #require(bed.item(1)))
+        #expect(!loads && bed.item(0) == nil && bed.item(1) == nil)
+    }
+
+    @Test func noValueCrossesTheEndOfTheFile() {
+        var log = FlashLog(capacity: 100, after: 130)
+        let positions = [60, 50, 101, 50].map { log.reserve($0) }
+        #expect(positions == [200, 300, nil, 350])
+        let beyond = log.reserve(10, limit: 409)
+        #expect(beyond == nil && log.head == 400)
+        let kept = [299, 300, 399, 400].map {
+            log.contains(FlashPlace(position: $0, count: 1, checksum: 0))
+        }
+        #expect(kept == [false, true, true, false])
+    }
+
+    @Test(arguments: UInt64(1)...4)
+    func anyCommandsGiveTheLatestValueOrNone(seed: UInt64) {
+        var random = SeededGenerator(seed: seed)
+        let bed = FlashBed(memoryBytes: 512 << 10, flashBytes: 1 << 20)
+        bed.play((0..<30_000).map { _ in UInt8(truncatingIfNeeded: random.next()) })
+        #expect(bed.flash.writtenBytes > 2 << 20)
+        bed.store.checkInvariants(pool: bed.pool)
+    }
+
+    @Test func theFuzzersCorpusPasses() { #expect(FuzzCorpus("FlashFuzz").replay(fuzzFlash) > 0) }
+}
