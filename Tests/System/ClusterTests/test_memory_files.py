@@ -2,7 +2,6 @@
 
 import json
 import os
-import re
 import shutil
 import signal
 import subprocess
@@ -14,7 +13,6 @@ import pylibmc
 import pytest
 
 from blackbox.cluster import Cluster, Node
-from blackbox.pausing import pause, resume
 from blackbox.servers import kiln_binary
 from blackbox.waiting import wait_until
 
@@ -42,36 +40,14 @@ class LastingCluster(Cluster):
         return node
 
     def end_all(self, by: signal.Signals) -> None:
-        # Each node handles its signal while the others are paused. Otherwise the first one starts a hand-off, whose
-        # items can be lost when the target stops.
-        for node in self.nodes:
-            pause(node.process)
         for node in self.nodes:
             node.process.send_signal(by)
-            if by != signal.SIGKILL:
-                resume(node.process)
-                wait_until(lambda n=node: "stopping on signal" in n.log(), "the node has handled the signal")
-                pause(node.process)
-        for node in self.nodes:
-            node.process.send_signal(signal.SIGCONT)
         for node in self.nodes:
             node.process.wait(30)
 
-    def restart_all(self, by: signal.Signals, keys: list[str]) -> set[str]:
-        """Ends and starts all nodes, and returns the keys that must survive.
-
-        On a busy machine, a hand-off can still begin before the last node has announced its stop. The manual allows the
-        items of an interrupted hand-off to be lost.
-        """
-        owners = self.owners(keys)
-        earlier = [len(node.log()) for node in self.nodes]
+    def restart_all(self, by: signal.Signals) -> None:
         self.end_all(by)
-        logs = "".join(node.log()[start:] for node, start in zip(self.nodes, earlier, strict=True))
-        begun = re.findall(r"epoch (\d+): moving \d+ arcs? from n(\d)", logs)
-        complete = re.findall(r"hand-off (\d+) from n(\d) to n\d is complete", logs)
-        sources = {int(source) for _, source in set(begun) - set(complete)}
         self.nodes = [self._start(number) for number in range(3)]
-        return {key for key in keys if owners[key] not in sources}
 
     def stop(self) -> None:
         super().stop()
@@ -85,7 +61,7 @@ def fill(cluster: Cluster) -> dict[str, str]:
         assert client.set_multi({key: f"old {key}" for key in KEYS[start : start + 500]}) == []
     assert client.set_multi(dict.fromkeys(KEYS[::3], "new")) == []
     assert client.delete_multi(KEYS[1::3])
-    return {key: "new" if key in set(KEYS[::3]) else f"old {key}" for key in KEYS if key not in set(KEYS[1::3])}
+    return dict.fromkeys(KEYS[::3], "new") | {key: f"old {key}" for key in KEYS[2::3]}
 
 
 def read(node: Node) -> dict[str, str]:
@@ -100,9 +76,9 @@ def read(node: Node) -> dict[str, str]:
         return {}
 
 
-def await_items(node: Node, keys: set[str]) -> None:
-    assert keys, "every node had an interrupted hand-off"
-    wait_until(lambda: len(keys & set(read(node))) >= 0.95 * len(keys), lambda: f"{len(read(node))}: {node.log()}")
+def await_items(node: Node, items: dict[str, str]) -> None:
+    wait_until(lambda: items.keys() <= read(node).keys(), lambda: f"{len(read(node))} of {len(items)}: {node.log()}")
+    assert read(node).items() <= items.items()
 
 
 @pytest.mark.parametrize(
@@ -116,10 +92,9 @@ def await_items(node: Node, keys: set[str]) -> None:
 def test_all_items_are_there_when_all_nodes_were_away(option: str, folder: str | None, by: signal.Signals) -> None:
     with LastingCluster(option, folder) as cluster:
         left = fill(cluster)
-        kept = cluster.restart_all(by, list(left))
+        cluster.restart_all(by)
         for node in cluster.nodes:
-            await_items(node, kept)
-            assert read(node).items() <= left.items()
+            await_items(node, left)
 
 
 def test_saved_items_and_flushes_survive_a_change_of_threads() -> None:
@@ -131,10 +106,9 @@ def test_saved_items_and_flushes_survive_a_change_of_threads() -> None:
         left = {key: value for key, value in fill(cluster).items() if not key.startswith("item:1")}
         with cluster.nodes[0].connect() as connection:
             assert connection.ask(b"kiln flush item:1*\r\n", b"END\r\n").startswith(b"VALUE ")
-        kept = cluster.restart_all(signal.SIGTERM, list(left))
+        cluster.restart_all(signal.SIGTERM)
         for node in cluster.nodes:
-            await_items(node, kept)
-            assert read(node).items() <= left.items()
+            await_items(node, left)
 
 
 def test_a_node_that_comes_back_late_keeps_its_items_and_those_of_the_others() -> None:

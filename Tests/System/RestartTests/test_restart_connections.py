@@ -172,7 +172,7 @@ def test_a_full_cache_keeps_evicting_and_its_memory_does_not_double():
         assert int(client.statistics()["bytes"]) <= 64 << 20
 
 
-def test_writes_during_the_move_into_a_file_are_kept(node):
+def test_writes_during_a_restart_are_kept(node):
     values: dict[bytes, bytes] = {}
     with node.connect() as client:
         store(client, "filler", "x" * 2000, range(10_000))

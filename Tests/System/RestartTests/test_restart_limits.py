@@ -1,5 +1,7 @@
-"""Restarts of a node with many unread replies, or at its connection limit."""
+"""Restarts of a node with many unread replies, at its connection limit, or under a limit on file sizes."""
 
+import re
+import resource
 import socket
 from contextlib import ExitStack, suppress
 from pathlib import Path
@@ -7,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from blackbox.certificates import tls_options
-from blackbox.restarting import restart
+from blackbox.restarting import refusal, restart
 from blackbox.servers import LOGIN, Server
 from blackbox.waiting import wait_until
 from blackbox.wire import Connection, ServerClosed
@@ -105,3 +107,27 @@ def test_the_reserved_connections_need_the_same_credentials(protection, users, a
                 stranger.socket.shutdown(socket.SHUT_WR)
                 assert b"VALUE" not in stranger.read_to_end()
             assert restart(node, *access)["attempt"] == 1
+
+
+def test_a_node_that_may_not_create_its_memory_as_a_file_serves_and_refuses_to_restart():
+    class Limited(Server):
+        def _prepare_child(self):
+            super()._prepare_child()
+            resource.setrlimit(resource.RLIMIT_FSIZE, (1 << 20, 1 << 20))
+
+    with Limited("kiln") as node, node.connect() as client:
+        wait_until(lambda: "`kiln restart` is not possible" in node.log(), node.log)
+        for number in range(4):
+            assert client.set(b"k%d" % number, value(number)) == b"STORED"
+        assert "ulimit -f" in refusal(node)
+        assert client.get(b"k0") == value(0)
+
+
+def test_items_are_in_shared_memory_that_core_dumps_omit():
+    with Server("kiln") as node, node.connect() as client:
+        for number in range(8):
+            assert client.set(b"k%d" % number, value(number)) == b"STORED"
+        assert node.status("RssShmem") * 1024 >= 8 * SIZE
+        maps = Path(f"/proc/{node.process.pid}/smaps").read_text()
+        flags = re.findall(r"memfd:kiln-(?:memory|indexes).*?VmFlags:([^\n]*)", maps, re.DOTALL)
+        assert flags and all("dd" in line.split() for line in flags)

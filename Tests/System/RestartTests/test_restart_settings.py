@@ -18,7 +18,7 @@ from blackbox.waiting import wait_until
 from blackbox.wire import Connection
 
 KEYS = range(5_000)
-STEPS = ["checked",  "clients-held", "loops-ended", "record-written", "heir-begins", "heir-has-items"]
+STEPS = ["checked", "clients-held", "loops-ended", "record-written", "heir-begins", "heir-has-items"]
 
 
 def account(name: str, password: str, *options: str) -> str:
