@@ -56,8 +56,9 @@ extension ControlPlaneInstance {
         if others.allSatisfy({ state.operatorOverrides.isDraining($0.id, bootID: $0.bootID) }),
             state.operatorOverrides.isDraining(id, bootID: identity.bootID)
         {
-            // The items of an unfinished hand-off would count on neither node.
-            guard topology.handOffs.isEmpty else { return }
+            // The items of an unfinished hand-off would count on neither node. Without a lease,
+            // too many nodes have stopped to end it.
+            guard topology.handOffs.isEmpty || now >= lease.end else { return }
             self.leaving?.step = .membership
             return effects.append(.left)
         }

@@ -23,12 +23,15 @@ struct DrainProgress {
         let part = min(1, lastShare / firstShare)
         let amount = """
             \(Int((part * 100).rounded(.up)))% of this node's keys, about \
-            \(Int(part * Double(storedBytes)) >> 20) MiB of items, were not handed off
+            \(Int((part * Double(storedBytes) / 1_048_576).rounded(.up))) MiB of items, were not handed off
             """
         guard !isMember else {
             return logger.notice("\(amount): no other node could take them")
         }
         logger.warning(
-            "\(amount) and are lost; `kiln drain` or a longer --drain-timeout would keep them")
+            """
+            \(amount) and are lost; `kiln drain` or a longer --drain-timeout would keep them, \
+            unless rebalancing is paused
+            """)
     }
 }
