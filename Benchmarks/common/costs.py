@@ -50,5 +50,6 @@ def run_load(servers: Sequence[Server], words: Sequence[str], cpus: set[int] | N
     """Sends a load without a warm-up to the first server, and returns what it costs all of them."""
     cpu, faults = sum(cpu_seconds(one.pid) for one in servers), sum(page_faults(one.pid) for one in servers)
     run = bench(f"127.0.0.1:{servers[0].port}", words, cpus)
-    cpu, faults = sum(cpu_seconds(one.pid) for one in servers) - cpu, sum(page_faults(one.pid) for one in servers) - faults
+    cpu = sum(cpu_seconds(one.pid) for one in servers) - cpu
+    faults = sum(page_faults(one.pid) for one in servers) - faults
     return Costs(cpu * 1e6 / run["requests"], faults / run["requests"], run)

@@ -281,7 +281,7 @@ struct ProcessOptions: ParsableArguments {
 
     @Flag(
         name: [.customShort("r"), .customLong("enable-coredumps")],
-        help: "Allow core dumps. A dump contains all values, passwords and keys.")
+        help: "Allow core dumps. A dump contains passwords, secret keys and some values.")
     var coreDumps = false
 
     @Option(

@@ -6,12 +6,15 @@ internal import Logging
 internal import NodeTransport
 internal import Routing
 internal import Storage
+internal import Primitives
 
 extension LoopClients {
     /// Seconds without progress after which a client counts as stalled when memory is short.
     private static let pauseSeconds: UInt32 = 2
     /// The minimum upload rate, in bytes per second, while other writes fail for lack of memory.
     private static let shortageRate = 256 << 10
+    /// The same for a client that has a buffer for which others wait.
+    private static let bufferRate = 16 << 10
 
     /// A kind of memory that a connection holds.
     private enum Holding {
@@ -86,17 +89,17 @@ extension LoopClients {
         while memory.pinnedBytes > memory.share / 4,
             closeLargest(.pins, sparesReaders: memory.sparesReaders, &router)
         {}
-        closeSlowSenders(&router) { $0.state.upload?.pointee.received }
+        closeSenders(below: Self.shortageRate, &router) { $0.state.upload?.pointee.received }
     }
 
     /// Closes the clients that send a value too slowly, of those whose progress `received` knows.
-    private mutating func closeSlowSenders(
-        _ router: inout ClusterRouter, _ received: (ConnectionPointer) -> Int?
+    private mutating func closeSenders(
+        below rate: Int, _ router: inout ClusterRouter, _ received: (ConnectionPointer) -> Int?
     ) {
         for connection in all where !connection.pointee.isPeer {
             let seconds = Int(now.second) - Int(connection.state.partial.startSecond)
             guard let count = received(connection), seconds >= Self.pauseSeconds,
-                count < seconds * Self.shortageRate
+                count < seconds * rate
             else { continue }
             giveUp(connection, "it is sending a value too slowly while memory is low", &router)
         }
@@ -153,8 +156,10 @@ extension LoopClients {
     /// Closes the clients that keep others waiting for a buffer, but hardly fill their own.
     mutating func closeClientsHoldingBuffers(_ router: inout ClusterRouter) {
         guard !memory.uploaders.isEmpty else { return }
-        closeSlowSenders(&router) {
-            $0.pointee.reservedBytes > 0 && !$0.state.isBusy ? $0.pointee.input.count : nil
+        let stalledSince = now.instant.advanced(by: .seconds(-Int(Self.pauseSeconds)))
+        closeSenders(below: Self.bufferRate, &router) {
+            guard $0.pointee.reservedBytes > 0, !$0.state.isBusy else { return nil }
+            return $0.pointee.routing.lastInput < stalledSince ? 0 : $0.pointee.input.count
         }
     }
 
@@ -175,12 +180,15 @@ extension LoopClients {
         -> Bool
     {
         guard !connection.pointee.isPeer, connection.pointee.reservedBytes == 0 else { return true }
-        while memory.isOverInputLimit {
+        guard memory.isOverInputLimit, !connection.awaitsBuffer else { return true }
+        // Clients that wait for a buffer have one read each, so the connection limit bounds them.
+        let waiting = all.reduce(0) { $0 + ($1.awaitsBuffer ? $1.pointee.input.capacity : 0) }
+        while memory.inputBytes - memory.reservedBytes - waiting > memory.inputLimit {
             var worst = connection
             // Skip connections whose input is about to be parsed.
             for other in all
             where !other.pointee.isPeer && !other.state.isBatched && !other.state.hasYielded
-                && other.pointee.reservedBytes == 0
+                && other.pointee.reservedBytes == 0 && !other.awaitsBuffer
                 && other.pointee.input.capacity > worst.pointee.input.capacity
             {
                 worst = other
@@ -206,5 +214,13 @@ extension LoopClients {
         let text: StaticString = "SERVER_ERROR out of memory reading request\r\n"
         connection.pointee.sendFinalMessage(
             UnsafeRawBufferPointer(start: text.utf8Start, count: text.utf8CodeUnitCount))
+    }
+}
+
+extension ConnectionPointer {
+    /// True for a client that has begun a large value, and does not have the buffer for it yet.
+    fileprivate var awaitsBuffer: Bool {
+        !pointee.isPeer && pointee.reservedBytes == 0
+            && state.partial.neededBytes > DataLoop.uploadThresholdBytes
     }
 }
