@@ -4,6 +4,7 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <linux/aio_abi.h>
 #include <malloc.h>
 #include <netinet/in.h>
 #include <netinet/tcp.h>
@@ -164,6 +165,34 @@ static inline int kiln_allocate(int descriptor, long offset, long count) {
 static inline int kiln_bypass_page_cache(int descriptor) {
     fcntl(descriptor, F_SETFL, 0);
     return fcntl(descriptor, F_SETFL, __O_DIRECT) == 0 ? 0 : errno;
+}
+
+/// Creates a context for `count` asynchronous reads (io_setup); returns 0 if the system has none.
+static inline unsigned long kiln_aio_create(int count) {
+    aio_context_t context = 0;
+    return syscall(SYS_io_setup, count, &context) == 0 ? context : 0;
+}
+
+/// Describes a read for kiln_aio_submit, whose end signals the eventfd `signal`.
+static inline struct iocb kiln_aio_read(int descriptor, void *buffer, long count, long offset, int signal, long number) {
+    return (struct iocb){
+        .aio_data = number, .aio_lio_opcode = IOCB_CMD_PREAD, .aio_fildes = descriptor, .aio_buf = (unsigned long)buffer,
+        .aio_nbytes = count, .aio_offset = offset, .aio_flags = IOCB_FLAG_RESFD, .aio_resfd = signal};
+}
+
+/// Starts up to 64 reads, and returns how many of the first ones have started.
+static inline long kiln_aio_submit(unsigned long context, struct iocb *reads, long count) {
+    struct iocb *pointers[64];
+    if (count > 64) count = 64;
+    for (long i = 0; i < count; i++) pointers[i] = reads + i;
+    long started = syscall(SYS_io_submit, context, count, pointers);
+    return started < 0 ? 0 : started;
+}
+
+/// Collects up to `count` reads that have ended, without waiting, and returns their number.
+static inline long kiln_aio_collect(unsigned long context, struct io_event *events, long count) {
+    long ended = syscall(SYS_io_getevents, context, 0, count, events, NULL);
+    return ended < 0 ? 0 : ended;
 }
 
 /// Allocates `count` bytes at `offset` without changing the file's length (FALLOC_FL_KEEP_SIZE).

@@ -76,8 +76,10 @@ extension Store {
         ofFirst keys: @autoclosure () -> some Sequence<[UInt8]>, at now: Instant
     ) -> Bool {
         guard flashDevice != nil else { return false }
+        // Values that are read too far ahead would be evicted again before they are sent.
+        let limit = min(Self.readAhead.bytes, statistics.heldBytes / 16)
         var bytes = 0
-        for key in keys().prefix(Self.readAhead.count) where bytes < Self.readAhead.bytes {
+        for key in keys().prefix(Self.readAhead.count) where bytes <= limit {
             let hash = KeyHash(of: key.span.bytes)
             if let item = find(key.span.bytes, hash: hash, at: now, notBefore: .lowest),
                 item.isOnFlash, load(item)

@@ -223,7 +223,7 @@ extension ClusterRouter {
         case .results(let results): for result in results { complete(result) }
         case .fillOver(let hash): fills.endings.note(hash)
         case .backups: backups.wake()
-        case .value(let result): take(result)
+        case .values(let results): take(results)
         }
     }
 

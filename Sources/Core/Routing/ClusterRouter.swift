@@ -198,7 +198,7 @@ public struct ClusterRouter: ~Copyable {
             deferred.tellHolders(&forwarder)
         }
         if fills.waitMilliseconds != nil { fills.finishTurn(at: now, hasRoom: hasRoom, &forwarder) }
-        if !values.isEmpty { endOverdueValues() }
+        if !values.isEmpty { finishFlashTurn(hasRoom: hasRoom) }
         if restart.isBusy { restart.step(host, &forwarder) }
         guard gate != nil else { return }
         if isCareful { finishBackupTurn() }
@@ -228,7 +228,7 @@ public struct ClusterRouter: ~Copyable {
         if forwarder.outages.isWatching { wait = min(wait, LinkWatch.checkMilliseconds) }
         if let due = restart.waitMilliseconds(forwarder) { wait = min(wait, due) }
         if let due = outages.waitMilliseconds(forwarder) { wait = min(wait, due) }
-        if !values.isEmpty { wait = min(wait, AwaitedValues.stepMilliseconds) }
+        if !values.isEmpty { wait = min(wait, values.waitMilliseconds) }
         if deferred.isWaiting { wait = min(wait, DeferredCommands.stepMilliseconds) }
         let due = min(
             copies.renewalDue ?? Waits.never, forwarder.waits.nextEnd, forwarder.links.nextReview)

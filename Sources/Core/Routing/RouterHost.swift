@@ -104,8 +104,8 @@ public enum RouterMail: Sendable {
     case fillOver(KeyHash)
     /// The loop has changes to send to the backup node, or replies that it has confirmed.
     case backups
-    /// A read from flash has ended; the device sends this.
-    case value(FlashResult)
+    /// Reads from flash have ended; the device sends this.
+    case values([FlashResult])
 }
 
 extension ShardSet {

@@ -122,7 +122,6 @@ struct ItemLayout {
     /// Returns the size of an unvalidated item; nil if it is malformed or does not fit in `room`.
     func bytes(within room: Int) -> Int? {
         guard room >= Self.smallestBytes, keyCount > 0,
-
             Self.headerBytes + options.fieldBytes <= room
         else { return nil }
         let bytes = bytes

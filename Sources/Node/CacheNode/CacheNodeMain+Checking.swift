@@ -65,8 +65,20 @@ extension CacheNodeMain {
             _ = try ReloadableTLSContext(
                 settings, checks: listeners.compactMap(\.clientCheck), at: NodeClock().now)
         }
-        if let flash = configuration.flash { try FlashFile.check(flash) }
+        if let flash = configuration.flash, flash.isRequired, configuration.newFlashFolder == nil {
+            try FlashFile.check(flash)
+        }
         if let path = configuration.authFile { _ = try Accounts(file: path) }
         if let path = configuration.portsFile { try Listener.checkFolder(of: path) }
+    }
+}
+
+extension NodeConfiguration {
+    /// The data directory, if it does not exist yet and is to hold the flash file.
+    var newFlashFolder: String? {
+        guard let folder = cluster?.dataDirectory, let path = flash?.path,
+            path.split(separator: "/").dropLast() == folder.split(separator: "/")[...]
+        else { return nil }
+        return access(folder, F_OK) == 0 ? nil : folder
     }
 }

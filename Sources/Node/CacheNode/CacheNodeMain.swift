@@ -49,6 +49,8 @@ public enum CacheNodeMain {
         try checkBeforeRestoring(configuration, listeners, sockets)
         // An heir writes this file early, because a failure must come before it serves.
         if inheritance != nil { try writePorts(configuration, listeners, sockets, pages) }
+        // If this fails, opening the file reports it.
+        if let folder = configuration.newFlashFolder { mkdir(folder, 0o700) }
         var flashFile: FlashFile?
         if let settings = configuration.flash { flashFile = try FlashFile.open(settings, logger) }
         let memory = try MemoryFile.open(
@@ -87,8 +89,10 @@ public enum CacheNodeMain {
         ProtectedMode.warn(configuration, listeners, logger)
         SettingsFiles.shared.repeatReloads { Self.reload(shared, by: reload) }
         SettingsFiles.shared.finishStart()
-        try flash?.start { [inboxes = shared.inboxes] result in
-            inboxes[result.read.loop % inboxes.count].post(.router(.value(result)))
+        try flash?.start { [inboxes = shared.inboxes] results in
+            for (loop, own) in Dictionary(grouping: results, by: { $0.read.loop % inboxes.count }) {
+                inboxes[loop].post(.router(.values(own)))
+            }
         }
         let threads = try Self.start(shared)
         let reader = try shared.startLoading()

@@ -113,7 +113,7 @@ public struct NodeConfiguration: Equatable, Sendable {
     public var pidFile: String?
     /// The user to switch to after opening the sockets (`-u`), which requires root.
     public var user: String?
-    /// True if a crash may write a core dump, which contains all cached data (`-r`).
+    /// True if a crash may write a core dump, which contains secrets (`-r`).
     public var leavesCoreDumps = false
     /// The prefix delimiter for `stats detail` (`-D`); setting it enables those statistics.
     public var prefixDelimiter: UInt8?

@@ -44,7 +44,6 @@ struct ExtendedOptions: ExplainedArgument, Equatable {
     /// Describes an ignored option for the log, with an explanation where one helps.
     private static func describeIgnored(_ name: String, _ option: Substring) -> String {
         switch name {
-
         case "proxy_config": return "\(option) (there is no proxy)"
         case _ where known.contains(name) || name.hasPrefix("ext_") || name.hasPrefix("proxy_"):
             return String(option)

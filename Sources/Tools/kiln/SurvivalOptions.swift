@@ -51,6 +51,9 @@ struct SurvivalOptions: ParsableArguments {
     var flash: FlashSettings?
 
     func validate() throws {
+        if let path = flash?.path, [memoryFile, saveTo].contains(path) {
+            throw ValidationError("--flash needs a file of its own, but \(path) is given twice")
+        }
         guard backups.count <= BackupList.limit else {
             throw ValidationError(
                 "--backup is given \(backups.count) times; the limit is \(BackupList.limit)")

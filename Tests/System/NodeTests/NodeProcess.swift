@@ -99,8 +99,8 @@ final class NodeProcess: Sendable {
     /// Kilobytes of allocated memory, without the code pages that a node drops and maps again.
     func residentKilobytes() -> Int {
         let lines = Self.lines(ofFile: "/proc/\(processIdentifier)/status")
-        let words = lines.first { $0.hasPrefix("RssAnon:") }?.split(separator: " ") ?? []
-        return words.count > 1 ? Int(words[1]) ?? 0 : 0
+        return lines.filter { $0.hasPrefix("RssAnon:") || $0.hasPrefix("RssShmem:") }
+            .reduce(0) { $0 + ($1.split(separator: " ").compactMap { Int($0) }.first ?? 0) }
     }
 
     // MARK: Starting

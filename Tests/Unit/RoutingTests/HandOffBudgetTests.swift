@@ -33,7 +33,8 @@ struct HandOffBudgetTests {
     }
 
     /// Returns the microseconds after a whole slice until the next is due.
-    private func pause(of budget: inout HandOffBudget, at now: inout Instant, served: UInt64) -> Int {
+    private func pause(of budget: inout HandOffBudget, at now: inout Instant, served: UInt64) -> Int
+    {
         budget.begin(at: now)
         now = now.advanced(by: .nanoseconds(HandOffBudget.sliceNanoseconds))
         budget.end(at: now, served: served)
@@ -48,7 +49,8 @@ struct HandOffBudgetTests {
         let pauses = [0, 2, 1_000, 1_000].map { pause(of: &source, at: &now, served: $0) }
         #expect(pauses[0] == 0 && pauses[2] == 750 && pauses[3] == 0 && source.isIdle)
         let answer = HandOffHeader(.applied, id: 1, stream: 0, of: 1, attempt: 1, number: 1)
-        var (target, output) = (HandOffBudget(), ByteWriter(capacity: 256))
+        var target = HandOffBudget()
+        var output = ByteWriter(capacity: 256)
         target.append(answer, as: .handOff, epoch: 1, served: 500, to: &output)
         let payload = Array(output.unsafeBytes[PeerFrame.headerBytes...])
         // The previous release's answer lacks the last byte, and counts as busy too.

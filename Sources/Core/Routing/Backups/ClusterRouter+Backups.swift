@@ -105,10 +105,7 @@ extension ClusterRouter {
         if command.failure.isOfChange { queue.pointee.keys.noteWrite(command.hash, slot: slot) }
         queue.pointee[echoOf: slot] = command.echo
         // The queue's limit on bytes does not count the replies that are held.
-        let (gap, most) = (values.current.first, AwaitedValues.pausing)
-        if bytes.count > HeldReplies.smallBytes
-            || gap.map({ $0.place.count > most.bytes || queue.pointee.waitingCount > most.replies })
-                == true
+        if bytes.count > HeldReplies.smallBytes || values.pauses(after: queue.pointee.waitingCount)
         {
             forwarder.pause(queue, for: .order)
         }

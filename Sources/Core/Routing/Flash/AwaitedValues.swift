@@ -4,6 +4,9 @@ import Primitives
 import Storage
 
 /// One event loop's replies with gaps, until each gap has its value or has become a miss.
+///
+/// A reply with gaps is small, so memory is bounded by delaying the reads: a connection's values
+/// are read in order, and only as fast as its client takes them.
 struct AwaitedValues {
     /// A reply without gaps, and the changes that a backup node must confirm before it is sent.
     typealias Filled = (reply: HeldReplies.Reply, changes: [AwaitedChange])
@@ -13,9 +16,11 @@ struct AwaitedValues {
         let gaps: [ValueGap]
         /// The offset in the reply buffer at which the reply began.
         let base: Int
-        let end: Instant
         var values: [[UInt8]?]
+        /// The number of reads under way.
         var missing = 0
+        /// The size of all reads that were begun.
+        var bytes = 0
 
         var filled: Filled {
             let reply = held.reply.changingBytes {
@@ -25,20 +30,41 @@ struct AwaitedValues {
         }
     }
 
-    /// The interval at which the replies are checked for timeouts.
-    static let stepMilliseconds: Int64 = 50
-    /// The size of a value, and the number of a connection's open replies, that pause it.
-    static let pausing = (bytes: 64 << 10, replies: 64)
+    /// A connection's entries whose reads have not begun, and the bytes that are being read.
+    private struct Lane {
+        var waiting: ArraySlice<UInt64> = []
+        var bytes = 0
+    }
+
+    /// The bytes being read at which a connection's further reads wait, and those of all others.
+    private static let window = (connection: 2 << 20, loop: 8 << 20)
+    /// The size of the values that are read even while the loop's clients leave replies unread.
+    private static let smallBytes = 64 << 10
+    /// The number of a connection's open replies, and of the loop's entries, that pause it.
+    private static let pausing = (connection: 64, loop: 1_024)
 
     /// The gaps of the command, or of the peer's request, that is being executed.
     var current: [ValueGap] = []
     /// True if every value goes to flash before a command uses it; only tests turn this on.
     var isForced = false
+    /// False while the loop's clients have too many unread replies.
+    var hasRoom = true
+    /// The replies that have all their values or misses.
+    var filled: ArraySlice<Filled> = []
     private var entries: [UInt64: Entry] = [:]
-    /// The numbers of the oldest entry that may still exist, and of the next one.
-    private var (oldest, next): (UInt64, UInt64) = (0, 0)
+    private var next: UInt64 = 0
+    /// The lanes by connection; deferred commands share the one without a connection.
+    private var lanes: [ConnectionNumber?: Lane] = [:]
+    /// The lanes with waiting entries, longest waiting first.
+    private var turns: [ConnectionNumber?] = []
+    /// The entries whose reads have begun, in that order, with their deadlines.
+    private var begun: ArraySlice<(number: UInt64, end: Instant)> = []
+    private var readingBytes = 0
 
     var isEmpty: Bool { entries.isEmpty }
+
+    /// The longest time until ``step(_:_:at:)`` must be called, unless this is empty.
+    var waitMilliseconds: Int64 { turns.isEmpty ? 50 : 1 }
 
     /// The requests of the clients that wait.
     var requests: [PendingRequest] {
@@ -47,49 +73,107 @@ struct AwaitedValues {
         }
     }
 
-    /// Starts to read the values of the ``current`` gaps.
-    ///
-    /// - Returns: The reply with misses, if no read could begin.
-    mutating func add(_ held: Filled, base: Int, _ host: any RouterHost, at now: Instant) -> Filled?
-    {
-        var entry = Entry(
+    /// Returns true if a connection with this many open replies must not add any for now.
+    func pauses(after replies: Int) -> Bool {
+        !current.isEmpty && (replies > Self.pausing.connection || entries.count > Self.pausing.loop)
+    }
+
+    /// Adds a reply with the ``current`` gaps.
+    mutating func add(_ held: Filled, base: Int) {
+        let entry = Entry(
             held: held, gaps: current, base: base,
-            end: now.advanced(by: WaitReason.flash.timeout ?? .zero),
             values: Array(repeating: nil, count: current.count))
         current = []
-        var room = entries.count < WaitReason.flash.limit.count ? WaitReason.flash.limit.bytes : 0
-        for (number, gap) in entry.gaps.enumerated() where room >= gap.place.count {
-            room -= gap.place.count
-            let read = FlashRead(key: gap.key, gap.place, loop: host.loop, ticket: (next, number))
-            if host.flash?.read(read) == true { entry.missing += 1 }
+        guard entries.count < WaitReason.flash.limit.count else {
+            return filled.append(entry.filled)
         }
-        guard entry.missing > 0 else { return entry.filled }
+        let connection = held.reply.connection
+        if lanes[connection]?.waiting.isEmpty != false { turns.append(connection) }
+        lanes[connection, default: Lane()].waiting.append(next)
         entries[next] = entry
         next += 1
-        return nil
     }
 
-    /// Fills a gap, and returns its reply if that was the last one.
-    mutating func take(_ result: FlashResult) -> Filled? {
-        guard let (number, gap) = result.read.ticket,
-            var entry = entries.removeValue(forKey: number)
-        else { return nil }
-        entry.values[gap] = result.value
-        entry.missing -= 1
-        guard entry.missing > 0 else { return entry.filled }
+    /// Begins the reads for which there is room, and gives up those that take too long.
+    mutating func step(_ host: any RouterHost, _ replies: borrowing ReplyOrder, at now: Instant) {
+        while let (number, end) = begun.first, end <= now || entries[number] == nil {
+            begun.removeFirst()
+            finish(number)
+        }
+        var (served, passed) = ([ConnectionNumber?](), [ConnectionNumber?]())
+        for connection in turns {
+            let before = lanes[connection]?.waiting.count
+            while let number = lanes[connection]?.waiting.first, mayBegin(number, replies) {
+                lanes[connection]?.waiting.removeFirst()
+                let isOpen = connection.map { replies.connections.find($0) != nil } ?? true
+                begin(number, isOpen ? host.flash : nil, loop: host.loop, at: now)
+            }
+            guard let left = lanes[connection]?.waiting.count, left > 0 else { continue }
+            if left == before { passed.append(connection) } else { served.append(connection) }
+        }
+        turns = passed + served
+    }
+
+    private func mayBegin(_ number: UInt64, _ replies: borrowing ReplyOrder) -> Bool {
+        guard readingBytes < Self.window.loop, let entry = entries[number] else { return false }
+        guard case .slot(let request, _, _) = entry.held.reply,
+            let queue = replies.connections.find(request.connection)
+        else { return true }
+        // The oldest open reply may not wait for room, because later ones may be taking it.
+        if queue.pointee.headNumber == request.slot {
+            return hasRoom || entry.gaps.allSatisfy { $0.place.count <= Self.smallBytes }
+        }
+        let bytes = queue.pointee.byteCount + (lanes[request.connection]?.bytes ?? 0)
+        return hasRoom && bytes < Self.window.connection
+    }
+
+    private mutating func begin(
+        _ number: UInt64, _ flash: (any FlashDevice)?, loop: Int, at now: Instant
+    ) {
+        guard var entry = entries[number] else { return }
+        for (index, gap) in entry.gaps.enumerated()
+        where entry.bytes + gap.place.count <= WaitReason.flash.limit.bytes {
+            let read = FlashRead(key: gap.key, gap.place, loop: loop, ticket: (number, index))
+            guard flash?.read(read) == true else { continue }
+            (entry.missing, entry.bytes) = (entry.missing + 1, entry.bytes + gap.place.count)
+        }
         entries[number] = entry
-        return nil
+        readingBytes += entry.bytes
+        lanes[entry.held.reply.connection, default: Lane()].bytes += entry.bytes
+        guard entry.missing > 0 else { return finish(number) }
+        begun.append((number, now.advanced(by: WaitReason.flash.timeout ?? .zero)))
     }
 
-    /// Removes and returns a reply that has waited too long, with misses for its open gaps.
-    mutating func takeOverdue(at now: Instant) -> Filled? {
-        while oldest < next && entries[oldest] == nil { oldest += 1 }
-        guard let end = entries[oldest]?.end, end <= now else { return nil }
-        return entries.removeValue(forKey: oldest)?.filled
+    /// Fills a gap, unless its reply has stopped waiting.
+    mutating func take(_ result: FlashResult) {
+        guard let (number, gap) = result.read.ticket else { return }
+        entries[number]?.values[gap] = result.value
+        entries[number]?.missing -= 1
+        if entries[number]?.missing == 0 { finish(number) }
+    }
+
+    private mutating func finish(_ number: UInt64) {
+        guard let entry = entries.removeValue(forKey: number) else { return }
+        let connection = entry.held.reply.connection
+        readingBytes -= entry.bytes
+        lanes[connection]?.bytes -= entry.bytes
+        if let lane = lanes[connection], lane.bytes == 0, lane.waiting.isEmpty {
+            lanes[connection] = nil
+        }
+        if entries.isEmpty { begun = [] }
+        filled.append(entry.filled)
     }
 }
 
 extension HeldReplies.Reply {
+    fileprivate var connection: ConnectionNumber? {
+        switch self {
+        case .slot(let request, _, _): request.connection
+        case .frame(let connection, _, _): connection
+        case .deferred: nil
+        }
+    }
+
     fileprivate func changingBytes(_ change: ([UInt8]) -> [UInt8]) -> Self {
         switch self {
         case .slot(let request, let bytes, let text):

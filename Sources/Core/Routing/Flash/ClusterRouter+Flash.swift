@@ -38,7 +38,8 @@ extension ClusterRouter {
         guard !values.current.isEmpty else { return backups.held.add(reply, at: now.instant) }
         let changes = backups.held.current
         backups.held.current.removeAll()
-        pass(values.add((reply, changes), base: base, host, at: now.instant))
+        values.add((reply, changes), base: base)
+        passFilled()
     }
 
     /// Holds the reply of a command that has waited for copies, and then found a value on flash.
@@ -46,28 +47,42 @@ extension ClusterRouter {
         // A peer's request may have gaps too.
         var (result, others) = (result, values.current)
         (result.gap, values.current) = (nil, [gap])
-        let filled = values.add((.deferred(result), []), base: 0, host, at: now.instant)
+        values.add((.deferred(result), []), base: 0)
         swap(&values.current, &others)
-        pass(filled)
+        passFilled()
     }
 
-    /// Handles a value that has been read, or is lost.
-    mutating func take(_ result: FlashResult) {
-        let (hash, now) = (KeyHash(of: result.read.key.span.bytes), host.now)
-        host.use(hash) { $0.store.promote(result, hash: hash, at: now) }
-        if result.read.ticket == nil && hasBackups { backups.wake() }
-        pass(values.take(result))
+    /// Handles values that have been read, or are lost.
+    mutating func take(_ results: [FlashResult]) {
+        let now = host.now
+        for result in results {
+            let hash = KeyHash(of: result.read.key.span.bytes)
+            host.use(hash) { $0.store.promote(result, hash: hash, at: now) }
+            if result.read.ticket == nil && hasBackups { backups.wake() }
+            values.take(result)
+        }
+        passFilled()
     }
 
-    /// Answers with misses where the device has taken too long.
-    mutating func endOverdueValues() {
-        while let filled = values.takeOverdue(at: now.instant) { pass(filled) }
+    /// Begins the reads that may begin, and answers with misses where the device takes too long.
+    @inline(never)
+    mutating func finishFlashTurn(hasRoom: Bool) {
+        values.hasRoom = hasRoom
+        values.step(host, forwarder.replies, at: now.instant)
+        passFilled()
     }
 
-    private mutating func pass(_ filled: AwaitedValues.Filled?) {
-        guard let (reply, changes) = filled else { return }
-        if case .deferred(let result) = reply { return complete(result) }
-        guard !changes.isEmpty else { return release(reply, isConfirmed: true) }
-        hold(reply, until: changes)
+    private mutating func passFilled() {
+        while let (reply, changes) = values.filled.popFirst() {
+            if case .deferred(let result) = reply {
+                complete(result)
+            } else if changes.isEmpty {
+                release(reply, isConfirmed: true)
+            } else {
+                hold(reply, until: changes)
+            }
+        }
+        // The slice would keep the released replies' bytes.
+        values.filled = []
     }
 }

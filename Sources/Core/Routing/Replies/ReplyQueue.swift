@@ -77,7 +77,7 @@ struct ReplyQueue: ~Copyable {
     /// The total number of keys in pending slots, minus one per slot.
     private var furtherKeys = 0
     /// The reply number of `slots[head]`.
-    private var headNumber = 0
+    private(set) var headNumber = 0
     /// The size of the replies that wait for an earlier reply.
     private(set) var keptBytes = 0 {
         didSet { heldBytes?.pointee += keptBytes - oldValue }

@@ -4,7 +4,7 @@
 //
 //     pause  a connection, whose next command stays unread     until `unpause`
 //     park   a command, which has a slot in its reply queue    until `wake`
-//     hold   the reply to a command that has run               until a time, a confirmation or a value
+//     hold   the reply to a command that has run               until a time or an answer
 internal import Storage
 
 /// The event that a paused connection, a parked command or a held reply waits for.
@@ -89,7 +89,7 @@ public enum WaitReason: UInt8, CaseIterable, Sendable {
         case .owner: (1_024, 4 << 20)
         case .fill, .copies: (16_384, .max)
         // These bytes are the values of one reply.
-        case .flash: (16_384, 64 << 20)
+        case .flash: (65_536, 64 << 20)
         default: (.max, .max)
         }
     }

@@ -90,12 +90,10 @@ extension Store {
 
     /// Returns true if a value may be a number with padding, which `incr` must find in memory.
     private static func mayBeCounter(_ value: UnsafeRawBufferPointer) -> Bool {
-        var digits = 0
-        for byte in value where byte > UInt8(ascii: "0") {
-            digits += 1
-            guard byte <= UInt8(ascii: "9"), digits <= 20 else { return false }
-        }
-        return value.first { $0 > UInt8(ascii: " ") } != nil
+        let text = value.drop { $0 <= UInt8(ascii: " ") }
+        let sign = text.prefix(1).count { $0 == UInt8(ascii: "+") || $0 == UInt8(ascii: "-") }
+        let digits = text.dropFirst(sign).prefix(20).prefix { $0 &- UInt8(ascii: "0") < 10 }
+        return !digits.isEmpty && value[digits.endIndex...].allSatisfy { $0 <= UInt8(ascii: " ") }
     }
 
     /// Moves a key's value to flash as eviction would, whatever its size; this is for tests.

@@ -13,6 +13,7 @@ internal import Placement
 internal import Primitives
 internal import Routing
 internal import Storage
+internal import NodeMemory
 
 /// An event loop and its state, kept on its thread's stack to avoid exclusivity checks.
 ///
@@ -214,6 +215,7 @@ struct DataLoop: ~Copyable {
             at: now.instant)
         self.pacing = pacing
         traffic.finishTurn(holdsFrames: pacing.isHolding, &clients, &router)
+        shared.shards.flash?.startReads()
     }
 
     /// True if the loop has work to do without a new epoll event.
@@ -315,6 +317,8 @@ struct DataLoop: ~Copyable {
             oneHop.publish(to: counters, shared.cluster?.samples, loop: number, at: time.instant)
             shared.publishSummary(of: number, at: time.instant)
             sampling.sampleItems(of: shards, at: time.instant)
+            // An append reads its value back even if the router is not active.
+            shared.shards.flash?.startReads()
         }
         hasMaintenance = false
         var needsEpoch = false

@@ -1,6 +1,6 @@
 // The metrics of Prometheus' memcached_exporter under the same names, so that its dashboards and
-// rules work with Kiln. Metrics for features that Kiln lacks are omitted: the proxy, the segmented LRU
-// and extstore's pages.
+// rules work with Kiln. Metrics for features that Kiln lacks are omitted: the proxy, the segmented
+// LRU and extstore's pages.
 //
 // Two types differ: `memcached_uptime_seconds` and `memcached_slab_items_evicted_time_seconds` are
 // gauges, as promtool requires for such names.

@@ -68,6 +68,10 @@ struct NodeRestart {
             throw RestartFailure(
                 "the items are not in a file, because of a limit such as ulimit -f")
         }
+        // A process cannot be replaced while one of its threads waits for a device.
+        guard shared.shards.flash.map({ $0.flush() && !$0.isStalled }) != false else {
+            throw RestartFailure("the flash device is stalled: try again later")
+        }
         guard program.identity == identity else {
             throw RestartFailure("\(program.path) was replaced after its check: try again")
         }

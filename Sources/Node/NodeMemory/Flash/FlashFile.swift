@@ -29,6 +29,7 @@ package struct FlashFile: Sendable {
         -> FlashFile?
     {
         do {
+            try check(settings)
             return try FlashFile(settings, logger)
         } catch {
             guard !settings.isRequired else { throw error }
@@ -37,9 +38,8 @@ package struct FlashFile: Sendable {
         }
     }
 
-    /// Throws if a required file is certain to be refused; it changes and locks nothing.
+    /// Throws if the file is certain to be refused; it changes and locks nothing.
     package static func check(_ settings: FlashSettings) throws(NodeError) {
-        guard settings.isRequired else { return }
         let descriptor = Glibc.open(settings.path, O_RDWR | O_CLOEXEC | O_NONBLOCK)
         guard descriptor < 0 else {
             defer { Glibc.close(descriptor) }
@@ -122,7 +122,10 @@ package struct FlashFile: Sendable {
         throws(NodeError)
     {
         // The file contains values, so only its owner may read it.
-        guard fchmod(descriptor, 0o600) == 0 else {
+        var status = stat()
+        guard fstat(descriptor, &status) == 0,
+            status.st_mode & 0o777 == 0o600 || fchmod(descriptor, 0o600) == 0
+        else {
             throw failure(settings, "its mode cannot be changed")
         }
         guard isNew else { return }
@@ -130,7 +133,6 @@ package struct FlashFile: Sendable {
         guard pwrite(descriptor, [magic, format, 0], 24, 0) == 24, fdatasync(descriptor) == 0 else {
             throw failure(settings, "it cannot be written")
         }
-
         guard UnnamedFile.allowsLength(settings.bytes) else {
             throw failure(settings, "it exceeds ulimit -f", code: EFBIG)
         }
@@ -168,12 +170,6 @@ package struct FlashFile: Sendable {
     func write(_ blocks: UnsafeRawBufferPointer, at offset: Int) -> Int32 {
         let count = pwrite(descriptor, blocks.baseAddress, blocks.count, Self.blockBytes + offset)
         return count == blocks.count ? 0 : count < 0 ? errno : ENOSPC
-    }
-
-    /// Reads whole blocks at an offset in the log, and returns 0 or an `errno`.
-    func read(_ blocks: UnsafeMutableRawBufferPointer, at offset: Int) -> Int32 {
-        let count = pread(descriptor, blocks.baseAddress, blocks.count, Self.blockBytes + offset)
-        return count == blocks.count ? 0 : count < 0 ? errno : ENODATA
     }
 
     /// Lets another process use the file.

@@ -6,21 +6,19 @@ internal import Primitives
 package import Storage
 internal import Synchronization
 
-/// A node's flash device: one thread that writes the log, and a few that read values.
+/// A node's flash device: one thread that writes the log, and one that reads values.
 package final class FlashThreads: FlashDevice {
-    /// The reads that wait, oldest first, and the times at which the readers began theirs.
+    /// The reads that wait, oldest first, and the time at which the oldest of the others began.
     private struct Reads {
         var queue: ArraySlice<(request: FlashRead, at: Instant)> = []
-        var begun = [Instant?](repeating: nil, count: FlashThreads.readerCount)
+        var begun: Instant?
 
         func isStalled(at now: Instant) -> Bool {
-            begun.contains { $0.map { $0.advanced(by: FlashRead.timeout) < now } ?? false }
+            begun.map { $0.advanced(by: FlashRead.timeout) < now } ?? false
         }
     }
 
-    /// The number of reads that the device gets at a time.
-    private static let readerCount = 16
-    /// The number of reads that may wait for a reader.
+    /// The number of reads that may wait for the reader.
     private static let queueLimit = 16_384
     /// The time without a whole piece after which the rest of the buffer is written.
     private static let idleMilliseconds: Int32 = 200
@@ -36,7 +34,9 @@ package final class FlashThreads: FlashDevice {
     private let reads = Mutex(Reads())
     private let counts = Mutex(FlashStatistics())
     private let problems = Mutex<[String: Instant]>([:])
-    private let (writer, readers): (Wakeup, Wakeup)
+    private let (writer, reader): (Wakeup, Wakeup)
+    /// True if reads were added since the reader was last woken.
+    private let hasNewReads = Atomic(false)
     /// The position up to which the writer must write even small pieces.
     private let closed = Atomic<UInt64>(0)
 
@@ -44,33 +44,34 @@ package final class FlashThreads: FlashDevice {
     package init(_ file: FlashFile, for memory: MemoryFile, _ logger: Logger) throws(NodeError) {
         (self.file, self.memory, self.logger) = (file, memory, logger)
         writer = try Wakeup(isPolled: true)
-        readers = try Wakeup(isPolled: false, countsRings: true)
+        reader = try Wakeup(isPolled: false)
         buffer = Mutex(FlashBuffer(file.log(for: memory.header, logger)))
     }
 
     /// Starts the threads, which run until the process ends.
-    package func start(deliver: @escaping @Sendable (FlashResult) -> Void) throws(NodeError) {
-        _ = try NodeThread.start("kiln-flash", servesClients: true) { self.keepWriting() }
-        for number in 0..<Self.readerCount {
-            _ = try NodeThread.start("kiln-flash-\(number)", servesClients: true) {
-                while true { if let result = self.readNext(by: number) { deliver(result) } }
-            }
+    package func start(deliver: @escaping @Sendable ([FlashResult]) -> Void) throws(NodeError) {
+        _ = try NodeThread.start("kiln-flash-out", servesClients: true) { self.keepWriting() }
+        _ = try NodeThread.start("kiln-flash-in", servesClients: true) { self.keepReading(deliver) }
+    }
+
+    /// Waits until the values so far are written, and returns false if the device is stalled.
+    package func flush() -> Bool {
+        let (end, head) = (
+            memory.clock.now.advanced(by: Self.closingTime), buffer.withLock { $0.closeBlock() }
+        )
+        closed.max(head, ordering: .relaxed)
+        writer.ring()
+        while buffer.withLock({ $0.written < head }) {
+            guard memory.clock.now < end else { return false }
+            usleep(200)
         }
+        return true
     }
 
     /// Writes the rest of the buffer and unlocks the file; no shard may be in use any more.
     package func close() {
-        let end = memory.clock.now.advanced(by: Self.closingTime)
-        closed.store(buffer.withLock { $0.closeBlock() }, ordering: .relaxed)
-        writer.ring()
-        while buffer.withLock({ $0.backlog > 0 }) {
-            guard memory.clock.now < end else {
-                return logger.warning(
-                    "the newest values on flash are lost: \(file.path) is stalled")
-            }
-            usleep(200)
-        }
-        file.unlock()
+        guard !flush() else { return file.unlock() }
+        logger.warning("the newest values on flash are lost: \(file.path) is stalled")
     }
 
     // MARK: Reporting
@@ -159,53 +160,67 @@ package final class FlashThreads: FlashDevice {
             reads.queue.append((request, now))
             return true
         }
-        if isQueued { readers.ring() } else { reportSlowRead() }
+        if isQueued { hasNewReads.store(true, ordering: .releasing) } else { reportSlowRead() }
         return isQueued
+    }
+
+    /// Starts the reads of this event loop iteration together, instead of one by one.
+    package func startReads() {
+        guard hasNewReads.load(ordering: .relaxed) else { return }
+        if hasNewReads.exchange(false, ordering: .acquiring) { reader.ring() }
     }
 
     private func reportSlowRead() { report("is too slow, so reads miss", \.refusedReads) }
 
-    /// Waits for a request and carries it out; nil if its reply has stopped waiting.
-    private func readNext(by reader: Int) -> FlashResult? {
-        readers.wait()
-        let now = memory.clock.now
-        let next = reads.withLock { reads in
-            reads.begun[reader] = now
-            return reads.queue.popFirst()
+    private func keepReading(_ deliver: ([FlashResult]) -> Void) {
+        var device = FlashReader(file, signal: reader.descriptor)
+        var isBehind = false
+        while true {
+            if !isBehind || device.room == 0 { reader.wait() }
+            device.collect()
+            let now = memory.clock.now
+            device.begin(takeReads(device, at: now), at: now) { place, target in
+                buffer.withLock { $0.copy(place, to: target) }
+            }
+            isBehind = reads.withLock { reads in
+                reads.begun = device.oldest
+                if reads.queue.isEmpty { reads.queue = [] }
+                return !reads.queue.isEmpty
+            }
+            guard !device.ended.isEmpty else { continue }
+            for (result, code) in device.ended { count(result, code: code) }
+            deliver(device.ended.map(\.result))
+            device.ended = []
         }
-        defer { reads.withLock { $0.begun[reader] = nil } }
-        guard let (request, since) = next else { return nil }
-        guard request.ticket == nil || now < since.advanced(by: FlashRead.timeout) else {
+    }
+
+    /// Removes the requests that may begin from the queue, and drops those whose replies are sent.
+    private func takeReads(_ device: FlashReader, at now: Instant) -> [FlashRead] {
+        let taken = reads.withLock { reads in
+            reads.begun = reads.begun ?? now
+            defer { reads.queue = reads.queue.dropFirst(device.room) }
+            return Array(reads.queue.prefix(device.room))
+        }
+        return taken.compactMap { request, since in
+            if request.ticket == nil || now < since.advanced(by: FlashRead.timeout) {
+                return request
+            }
             reportSlowRead()
             return nil
         }
-        let result = fetch(request)
+    }
+
+    private func count(_ result: FlashResult, code: Int32) {
+        if code != 0 { report("cannot be read (\(String(cString: strerror(code))))", \.errors) }
         if result.value != nil {
             counts.withLock {
                 $0.readValues += 1
-                $0.readBytes += UInt64(request.place.count)
+                $0.readBytes += UInt64(result.read.place.count)
             }
-        } else if log.contains(request.place) {
+        } else if log.contains(result.read.place) {
             report("has lost or damaged values, so reads miss", \.damagedValues)
         } else {
             counts.withLock { $0.overwrittenValues += 1 }
         }
-        return result
-    }
-
-    private func fetch(_ request: FlashRead) -> FlashResult {
-        let (place, mask) = (request.place, FlashFile.blockBytes - 1)
-        let offset = Int(place.position % file.capacity)
-        let blocks = FlashFile.allocateBlocks(bytes: (offset & mask + place.count + mask) & ~mask)
-        defer { blocks.deallocate() }
-        var value = blocks[..<place.count]
-        if !buffer.withLock({ $0.copy(place, to: blocks) }) {
-            value = blocks[(offset & mask)...].prefix(place.count)
-            if case let code = file.read(blocks, at: offset & ~mask), code != 0 {
-                report("cannot be read (\(String(cString: strerror(code))))", \.errors)
-                value = blocks[..<0]
-            }
-        }
-        return FlashResult(request, UnsafeRawBufferPointer(rebasing: value))
     }
 }

@@ -63,10 +63,17 @@ extension WholeCluster {
 
     /// Delivers what the disk has at the end of a read.
     mutating func finish(_ read: FlashRead, at address: LoopAddress) {
-        guard let result = nodes[address.machine].flash?.finish(read) else { return }
+        guard let flash = nodes[address.machine].flash else { return }
+        if !isAtPeace, disks.chance(permille: 30) {
+            // The log comes round while the read is under way.
+            let other = Array(flash.bytes.reversed().prefix(flash.bytes.count / 3))
+            for _ in 0..<4 { _ = other.withUnsafeBytes(flash.append) }
+            noteFlashLosses(on: address.machine)
+        }
+        let result = flash.finish(read)
         world.coverage.add(read.ticket == nil ? .valuesLoaded : .valuesRead)
         if result.value == nil { world.coverage.add(.valuesLost) }
-        put(.mail(.value(result)), address)
+        put(.mail(.values([result])), address)
     }
 
     private mutating func noteFlashLosses(on machine: Int) {

@@ -1,0 +1,94 @@
+// Reads values from the flash file, many at a time, with the kernel's asynchronous I/O.
+//
+// A thread for each read would spend most of its time on switching threads, and containers often
+// forbid io_uring.
+internal import CLinux
+internal import Glibc
+internal import Primitives
+internal import Storage
+
+/// The reads that the device has been given; only one thread uses this.
+struct FlashReader {
+    /// The number of reads that the device gets at a time.
+    static let depth = 64
+
+    /// A read under way, and the whole blocks that contain its value.
+    private struct Slot {
+        let request: FlashRead
+        let blocks: UnsafeMutableRawBufferPointer
+        /// The offset of the blocks in the file, and of the value in the blocks.
+        let offset, lead: Int
+        let since: Instant
+    }
+
+    private let file: FlashFile
+    /// The eventfd that the end of a read signals.
+    private let signal: Int32
+    /// The kernel's context; 0 if there is none, in which case each read blocks.
+    private let context = kiln_aio_create(Int32(depth))
+    private var slots = [Slot?](repeating: nil, count: depth)
+    private var free = Array(0..<depth)
+    /// The reads that have ended, each with 0 or an `errno`.
+    var ended: [(result: FlashResult, code: Int32)] = []
+
+    init(_ file: FlashFile, signal: Int32) { (self.file, self.signal) = (file, signal) }
+
+    /// The number of further reads that may begin.
+    var room: Int { free.count }
+
+    /// The time at which the oldest read under way began.
+    var oldest: Instant? { slots.lazy.compactMap { $0?.since }.min() }
+
+    /// Begins at most ``room`` reads; `copy` gets each value that may still be in memory.
+    mutating func begin(
+        _ requests: [FlashRead], at now: Instant,
+        copy: (FlashPlace, UnsafeMutableRawBufferPointer) -> Bool
+    ) {
+        let mask = FlashFile.blockBytes - 1
+        var reads: [iocb] = []
+        for request in requests {
+            let (start, number) = (Int(request.place.position % file.capacity), free.removeLast())
+            let lead = start & mask
+            let blocks = FlashFile.allocateBlocks(
+                bytes: (lead + request.place.count + mask) & ~mask)
+            let offset = FlashFile.blockBytes + start - lead
+            slots[number] = Slot(
+                request: request, blocks: blocks, offset: offset, lead: lead, since: now)
+            if copy(request.place, UnsafeMutableRawBufferPointer(rebasing: blocks[lead...])) {
+                end(number, count: blocks.count)
+            } else {
+                reads.append(
+                    kiln_aio_read(
+                        file.descriptor, blocks.baseAddress, blocks.count, offset, signal, number))
+            }
+        }
+        let started =
+            context == 0 || reads.isEmpty ? 0 : kiln_aio_submit(context, &reads, reads.count)
+        for number in reads[started...].map({ Int($0.aio_data) }) {
+            guard let slot = slots[number] else { continue }
+            let count = pread(
+                file.descriptor, slot.blocks.baseAddress, slot.blocks.count, slot.offset)
+            end(number, count: count < 0 ? -Int(errno) : count)
+        }
+    }
+
+    /// Adds the reads that the kernel has finished to ``ended``.
+    mutating func collect() {
+        guard room < Self.depth else { return }
+        withUnsafeTemporaryAllocation(of: io_event.self, capacity: Self.depth) { events in
+            for event in events.prefix(kiln_aio_collect(context, events.baseAddress, Self.depth)) {
+                end(Int(event.data), count: Int(event.res))
+            }
+        }
+    }
+
+    /// Ends a read that has returned `count` bytes, or a negated `errno`.
+    private mutating func end(_ number: Int, count: Int) {
+        guard let slot = slots[number].take() else { return }
+        let code = count == slot.blocks.count ? 0 : count < 0 ? Int32(-count) : ENODATA
+        let value = slot.blocks[slot.lead...].prefix(code == 0 ? slot.request.place.count : 0)
+        ended.append((FlashResult(slot.request, UnsafeRawBufferPointer(rebasing: value)), code))
+        slot.blocks.deallocate()
+        free.append(number)
+    }
+}
