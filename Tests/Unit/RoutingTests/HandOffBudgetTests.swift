@@ -46,8 +46,9 @@ struct HandOffBudgetTests {
     @Test func thePauseFollowsTheRequestsAtBothEnds() {
         var (source, now) = (HandOffBudget(), Instant(nanoseconds: Self.second))
         source.skipPause(at: now)
-        let pauses = [0, 2, 1_000, 1_000].map { pause(of: &source, at: &now, served: $0) }
-        #expect(pauses[0] == 0 && pauses[2] == 750 && pauses[3] == 0 && source.isIdle)
+        let pauses = [0, 5, 1_000, 1_000].map { pause(of: &source, at: &now, served: $0) }
+        // The idle slice has earned its own length as credit.
+        #expect(pauses == [0, 250 - 150, 750, 0] && source.isIdle)
         let answer = HandOffHeader(.applied, id: 1, stream: 0, of: 1, attempt: 1, number: 1)
         var target = HandOffBudget()
         var output = ByteWriter(capacity: 256)
