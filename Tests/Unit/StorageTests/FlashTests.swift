@@ -65,6 +65,19 @@ struct FlashTests {
         #expect(try cycle() == value(0).count)
     }
 
+    @Test func aValueReturnsToMemoryAtItsSecondRead() throws {
+        let bed = FlashBed(flashBytes: 1 << 20)
+        #expect(bed.set(0, value(0)) && bed.demote(0))
+        for staysOnFlash in [true, false] {
+            let item = try #require(bed.item(0))
+            bed.store.noteRead(item, at: bed.now)
+            let place = try #require(item.flashValue).place
+            bed.flash.reads = [FlashRead(key: FlashBed.name(0), place, loop: 0, ticket: (0, 0))]
+            bed.finishRead()
+            #expect(bed.item(0)?.isOnFlash == staysOnFlash)
+        }
+    }
+
     @Test func aLateReadChangesNothing() throws {
         let bed = FlashBed(flashBytes: 1 << 20)
         for key in 0...2 {

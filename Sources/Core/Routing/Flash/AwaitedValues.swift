@@ -103,7 +103,7 @@ struct AwaitedValues {
         var (served, passed) = ([ConnectionNumber?](), [ConnectionNumber?]())
         for connection in turns {
             let before = lanes[connection]?.waiting.count
-            while let number = lanes[connection]?.waiting.first, mayBegin(number, replies) {
+            while let number = lanes[connection]?.waiting.first, mayBegin(number, replies, at: now) {
                 lanes[connection]?.waiting.removeFirst()
                 let isOpen = connection.map { replies.connections.find($0) != nil } ?? true
                 begin(number, isOpen ? host.flash : nil, loop: host.loop, at: now)
@@ -114,14 +114,16 @@ struct AwaitedValues {
         turns = passed + served
     }
 
-    private func mayBegin(_ number: UInt64, _ replies: borrowing ReplyOrder) -> Bool {
+    private func mayBegin(_ number: UInt64, _ replies: borrowing ReplyOrder, at now: Instant) -> Bool {
         guard readingBytes < Self.window.loop, let entry = entries[number] else { return false }
         guard case .slot(let request, _, _) = entry.held.reply,
             let queue = replies.connections.find(request.connection)
         else { return true }
-        // The oldest open reply may not wait for room, because later ones may be taking it.
+        // The oldest open reply waits for room only briefly, and not if later ones are taking it.
         if queue.pointee.headNumber == request.slot {
-            return hasRoom || entry.gaps.allSatisfy { $0.place.count <= Self.smallBytes }
+            return hasRoom || queue.pointee.byteCount > 0
+                || request.beganAt.duration(to: now) > FlashRead.timeout
+                || entry.gaps.allSatisfy { $0.place.count <= Self.smallBytes }
         }
         let bytes = queue.pointee.byteCount + (lanes[request.connection]?.bytes ?? 0)
         return hasRoom && bytes < Self.window.connection

@@ -11,6 +11,8 @@ struct FlashTier {
     var device: (any FlashDevice)?
     /// The number of items in the segments for references.
     var references = 0
+    /// The number of values that have returned to memory.
+    var promotions: UInt64 = 0
     /// The positions of the values that are being read without a reply that waits for them.
     var loading: Set<UInt64> = []
     /// The oldest segment of references, and the offset up to which it has no live item.
@@ -41,6 +43,9 @@ extension Store {
 
     /// The number of items whose values are on flash.
     public var referenceCount: Int { max(0, flash.references) }
+
+    /// The number of values that have returned from flash to memory.
+    public var promotionCount: UInt64 { flash.promotions }
 
     /// Replaces an item by a reference, unless its value cannot go to flash.
     ///

@@ -33,7 +33,8 @@ extension Store {
         let (place, mixed) = (result.read.place, mixed(hash))
         if result.read.ticket == nil { flash.loading.remove(place.position) }
         guard let item = result.read.key.withUnsafeBytes({ locate($0, mixed) }),
-            let parts = item.layout.flashValue, parts.place == place
+            let parts = item.layout.flashValue, parts.place == place,
+            result.value == nil || result.read.ticket == nil || isWorthMemory(item, parts)
         else { return }
         let (old, attributes) = (item.layout, item.layout.attributes)
         var shape = ItemShape(
@@ -49,10 +50,20 @@ extension Store {
         let fresh = layout(at: position)
         fresh.write(shape, like: old, place, isResident: true)
         value.withUnsafeBytes { fresh.writeValue([parts.front, $0, parts.back]) }
-        // Like a new item, it must be read again to stay in memory.
+        // Its first read does not count, as for a new item.
+        
         Index.setFrequency(item.word, max(0, Index.frequency(item.word) - 1))
         counts.totalItems &-= 1
+        flash.promotions &+= 1
         _ = link(position, fresh, shape.bytes, replacing: item, mixed, attributes)
+    }
+
+    /// Returns true if a value that a client has read should return to memory.
+    ///
+    /// Most are read only once. One that the log will soon pass returns so that it is written again.
+    private mutating func isWorthMemory(_ item: Item, _ parts: FlashValue) -> Bool {
+        Index.frequency(item.word) > 1 || parts.count > parts.place.count
+            || flash.device?.log.isRecent(parts.place) == false
     }
 
     /// Appends or prepends to a value on flash, by keeping the addition in its reference.

@@ -6,23 +6,27 @@ internal import Storage
 /// The state of a node's flash tier.
 struct FlashReport {
     private let counts: FlashStatistics
-    private let items: UInt64
+    private var (items, promotions): (UInt64, UInt64) = (0, 0)
 
     /// Collects the figures; nil if the node has no flash.
     init?(of shared: NodeShared) {
         guard let flash = shared.shards.flash else { return nil }
         counts = flash.statistics
-        items = (0..<shared.shards.count).reduce(0) { sum, number in
-            sum + UInt64(shared.shards.withShard(number) { $0.store.referenceCount })
+        for number in 0..<shared.shards.count {
+            let (stored, returned) = shared.shards.withShard(number) {
+                ($0.store.referenceCount, $0.store.promotionCount)
+            }
+            (items, promotions) = (items + UInt64(stored), promotions + returned)
         }
     }
+
 
     /// The lines of `stats`. Those that are always 0 are there for tools that require them.
     var statistics: [(StaticString, UInt64)] {
         [
             ("get_extstore", counts.readValues + counts.lostValues),
             ("get_aborted_extstore", counts.refusedReads), ("get_oom_extstore", 0),
-            ("recache_from_extstore", counts.readValues), ("miss_from_extstore", counts.lostValues),
+            ("recache_from_extstore", promotions), ("miss_from_extstore", counts.lostValues),
             ("badcrc_from_extstore", counts.damagedValues), ("extstore_compact_lost", 0),
             ("extstore_compact_rescues", 0), ("extstore_compact_skipped", 0),
             ("extstore_page_allocs", 0), ("extstore_page_evictions", 0),
