@@ -229,6 +229,20 @@ tests:
         eval_time: 2m
         exp_samples:
           - {labels: 'ALERTS{alertname="KilnDiskFull",alertstate="firing",instance="n1",job="kiln",severity="critical"}', value: 1}
+  - name: KilnFlashLosesValues
+    interval: 1m
+    input_series:
+      - {series: 'kiln_flash_errors_total{job="kiln",instance="failing"}', values: '0+1x20'}
+      - {series: 'kiln_flash_misses_total{job="kiln",instance="slow"}', values: '0x20'}
+      - {series: 'kiln_flash_skipped_total{job="kiln",instance="slow"}', values: '0+600x20'}
+      - {series: 'kiln_flash_misses_total{job="kiln",instance="one-stall"}', values: '0 0 5000x18'}
+      - {series: 'kiln_flash_skipped_total{job="kiln",instance="one-stall"}', values: '0x20'}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 13m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="KilnFlashLosesValues",alertstate="firing",instance="failing",job="kiln",severity="warning"}', value: 1}
+          - {labels: 'ALERTS{alertname="KilnFlashLosesValues",alertstate="firing",instance="slow",job="kiln",severity="warning"}', value: 1}
   - name: a long drain, another namespace's cluster and a real memcached raise no alert
     interval: 1m
     input_series:

@@ -83,6 +83,17 @@ groups:
           runbook: >-
             Free space under --data-dir and restart the node. Until then the cluster may be down to one voter, and
             stops if that one fails; `kiln raft` lists the voters.
+      - alert: KilnFlashLosesValues
+        expr: >-
+          rate(kiln_flash_errors_total[5m]) > 0
+          or rate(kiln_flash_misses_total[5m]) + rate(kiln_flash_skipped_total[5m]) > 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The flash device of {{ $labels.instance }} is failing or too slow"
+          runbook: >-
+            Values on it become misses, and the node's log names the cause. Replace the device, or raise -m so that
+            the node uses it less. See docs/operating/flash.md.
 
   - name: kiln-cluster
     rules:
