@@ -20,6 +20,7 @@ EVERYTHING = {
     "tls": {"existingSecret": "tls", "requireClientCertificates": True},
     "settings": {"max-item-size": 2097152, "disable-flush-all": True},
     "memoryFile": True,
+    "flash": {"size": "100Gi", "storageClass": "ssd"},
     "antiAffinity": "required",
     "zones": {"spread": "required"},
     "persistence": {"storageClass": "fast"},
@@ -112,6 +113,7 @@ def test_memory_for_items_follows_the_limit(helm, limit, items):
         ({"backup": ["session:"]}, "backup"),
         ({"resources": {"limits": {"memory": "64Mi"}}}, "at least 128Mi"),
         ({"resources": {"limits": {"memory": "512m"}}}, "memory"),
+        ({"flash": {"size": "100g"}}, "flash"),
         ({"settings": {"port": 1}}, "the chart sets port"),
         ({"auth": {"users": ["a:b"], "existingSecret": "c"}}, "not both"),
         ({"auth": {"users": ["a:b"]}, "metrics": {"serviceMonitor": True}}, "needs metrics.loginSecret"),
@@ -187,6 +189,16 @@ def test_the_volume_follows_the_memory_until_it_is_installed_and_goes_with_the_r
     installed = helm.stateful_sets["kiln"] = find(helm.render({}), "StatefulSet")
     assert size(large) == "1Gi"
     assert installed["spec"]["persistentVolumeClaimRetentionPolicy"]["whenDeleted"] == "Delete"
+
+
+@pytest.mark.parametrize(("volume", "file"), [("100Mi", "90m"), ("100Gi", "92160m"), ("2Ti", "1887436m")])
+def test_an_upgrade_can_give_each_pod_a_flash_file(helm, volume, file):
+    before, after = (find(helm.render(values), "StatefulSet") for values in ({}, {"flash": {"size": volume}}))
+    assert "KILN_FLASH" not in variables(before)
+    assert variables(after)["KILN_FLASH"] == f"/var/cache/kiln/flash:{file}"
+    assert after["spec"]["volumeClaimTemplates"] == before["spec"]["volumeClaimTemplates"]
+    (flash,) = (one for one in after["spec"]["template"]["spec"]["volumes"] if one["name"] == "flash")
+    assert flash["ephemeral"]["volumeClaimTemplate"]["spec"]["resources"]["requests"]["storage"] == volume
 
 
 def test_the_platform_may_choose_the_user(helm):

@@ -53,7 +53,7 @@ def test_the_default_values_give_a_guarded_cluster_that_grows(kubernetes):
         assert eventually(write_and_read) == b"sale"
 
 
-def test_logins_tls_zones_and_a_memory_file(kubernetes, authority):
+def test_logins_tls_zones_a_memory_file_and_flash(kubernetes, authority):
     certificate, key = authority.sign("service", f"IP:{SERVICE}")
     files = {"tls.crt": certificate, "tls.key": key, "ca.crt": authority.certificate}
     kubernetes.apply([secret("tls", {name: file.read_bytes() for name, file in files.items()})])
@@ -65,6 +65,7 @@ def test_logins_tls_zones_and_a_memory_file(kubernetes, authority):
             "podLabels": {"topology.kubernetes.io/zone": "west"},
             "persistence": {"enabled": False},
             "memoryFile": True,
+            "flash": {"size": "100Mi"},
         }
     )
     eventually(lambda: kubernetes.run(kubernetes.objects["Pod", "kiln-test"]) is not None)
@@ -86,3 +87,4 @@ def test_logins_tls_zones_and_a_memory_file(kubernetes, authority):
     kubernetes.wait_until_ready()
     with eventually(log_in) as connection:
         eventually(lambda: connection.get(b"a") == b"kept")
+        assert connection.statistics("settings")["kiln_flash"] == "/var/cache/kiln/flash"

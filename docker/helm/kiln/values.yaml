@@ -70,6 +70,13 @@ persistence:
 # Keep items in a memory volume, where they survive a crash of the container.
 memoryFile: false
 
+# A file for evicted values, on a second volume of each pod. The volume is created and deleted with the pod.
+flash:
+  # The size of the volume, such as 100Gi, of which the file takes nine tenths. Empty turns flash off.
+  size: ""
+  # A class of SSDs, preferably local ones.
+  storageClass: ""
+
 # preferred: use different machines if there are enough; required: never put two pods on one machine.
 antiAffinity: preferred
 zones:

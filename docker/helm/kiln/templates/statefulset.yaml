@@ -9,6 +9,9 @@
 {{- if .Values.memoryFile -}}
 {{- $_ := set $settings "memory-file" "/run/kiln/items" -}}
 {{- end -}}
+{{- if .Values.flash.size -}}
+{{- $_ := set $settings "flash" (printf "/var/cache/kiln/flash:%sm" (include "kiln.flashFileSize" .)) -}}
+{{- end -}}
 {{- if .Values.tls.existingSecret -}}
 {{- $settings = merge $settings (dict "tls-cert" "/run/secrets/kiln-tls/tls.crt" "tls-key" "/run/secrets/kiln-tls/tls.key") -}}
 {{- if .Values.tls.requireClientCertificates }}{{ $_ := set $settings "tls-ca" "/run/secrets/kiln-tls/ca.crt" }}{{ end -}}
@@ -89,6 +92,9 @@ spec:
             {{- if .Values.memoryFile }}
             - {name: items, mountPath: /run/kiln}
             {{- end }}
+            {{- if .Values.flash.size }}
+            - {name: flash, mountPath: /var/cache/kiln}
+            {{- end }}
             {{- if .Values.tls.existingSecret }}
             - {name: tls, mountPath: /run/secrets/kiln-tls, readOnly: true}
             {{- end }}
@@ -102,6 +108,19 @@ spec:
         {{- if .Values.memoryFile }}
         - name: items
           emptyDir: {medium: Memory}
+        {{- end }}
+        {{- if .Values.flash.size }}
+        # Unlike a claim template, this can be added or resized by an upgrade, and ties no pod to a machine's disk.
+        - name: flash
+          ephemeral:
+            volumeClaimTemplate:
+              spec:
+                accessModes: [ReadWriteOnce]
+                {{- with .Values.flash.storageClass }}
+                storageClassName: {{ quote . }}
+                {{- end }}
+                resources:
+                  requests: {storage: {{ .Values.flash.size }}}
         {{- end }}
         {{- with .Values.tls.existingSecret }}
         - name: tls
