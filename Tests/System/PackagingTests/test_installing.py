@@ -194,6 +194,7 @@ def allowed_calls(unit: str) -> set[str]:
 def test_the_unit_allows_every_system_call_of_a_node(prefix: Path, tmp_path: Path) -> None:
     ports, calls = tmp_path / "ports", tmp_path / "calls"
     options = ["-p", "0", "--ports-file", ports, "--data-dir", tmp_path / "data", "-P", tmp_path / "pid"]
+    options += ["--flash", f"{tmp_path}/flash:16m"]
     # Summed up by strace when the node has ended: the last column is the call's name.
     command = ["strace", "-f", "-c", "-o", calls, kiln_binary(), "serve", *options]
     with subprocess.Popen(command, env={**os.environ, "NOTIFY_SOCKET": str(tmp_path / "none")}) as process:
@@ -208,7 +209,7 @@ def test_the_unit_allows_every_system_call_of_a_node(prefix: Path, tmp_path: Pat
     # Between the rows may be a call that a thread was in when the process ended.
     rows = [line.split() for line in calls.read_text().splitlines() if re.match(r" *[0-9]+\.[0-9]", line)]
     used = {row[-1] for row in rows} - {"total"}
-    assert {"accept4", "epoll_wait", "fdatasync"} <= used
+    assert {"accept4", "epoll_wait", "fallocate", "fdatasync"} <= used
     assert used <= allowed_calls((prefix / "lib/systemd/system/kiln.service").read_text())
 
 

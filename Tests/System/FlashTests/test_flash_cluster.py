@@ -1,0 +1,52 @@
+"""Values on flash move in hand-offs, and are backed up."""
+
+from blackbox import flash
+from blackbox.cluster import Cluster, Node, run_kiln
+from blackbox.faults import add, await_balance
+from test_backups import backup, keys_of, protect
+
+KEYS = flash.names("session:", 900)
+
+
+class FlashCluster(Cluster):
+    def launch(self, number: int, flags: list[str]) -> Node:
+        folder = self.directory / f"flash-{number}"
+        folder.mkdir(exist_ok=True)
+        return Node(*flags, *flash.options(folder, "128m"))
+
+
+def fill(cluster: Cluster) -> None:
+    """Evicts the keys to flash, and then flushes the other values so that all keys fit into any node's memory."""
+    flash.store(cluster.nodes[0], KEYS)
+    flash.evict(cluster.nodes[0], cluster.nodes)
+    with cluster.nodes[0].connect() as connection:
+        assert connection.ask(b"kiln flush filler:*\r\n", b"END\r\n").startswith(b"VALUE ")
+
+
+def test_values_move_to_a_node_that_joins_and_from_one_that_drains() -> None:
+    with FlashCluster([1]) as cluster:
+        first = cluster.nodes[0]
+        fill(cluster)
+        second = add(cluster)
+        await_balance(cluster)
+        moved = keys_of(cluster, 1, KEYS)
+        assert flash.number(first, "extstore_objects_read") >= len(moved) > 0
+        assert flash.missing(second, moved) == []
+        drained = run_kiln("drain", "n0", "--server", second.name, timeout=120)
+        assert drained.returncode == 0, drained.stderr
+        assert flash.missing(second, KEYS) == []
+
+
+def test_a_backup_has_the_values_that_were_on_flash_and_serves_them_from_its_own() -> None:
+    with FlashCluster([1, 1, 1]) as cluster:
+        fill(cluster)
+        victim = (cluster.leader() + 1) % 3
+        entry = cluster.nodes[cluster.leader()]
+        assert backup(entry, "session:*").returncode == 0
+        protect(entry)
+        flash.evict(entry, cluster.nodes)
+        lost = keys_of(cluster, victim, KEYS)
+        cluster.nodes[victim].kill()
+        assert flash.missing(entry, lost[::2]) == []
+        cluster.await_ring(2)
+        assert flash.missing(entry, KEYS) == []

@@ -1,0 +1,133 @@
+"""A node refuses files that are not its own, and turns damage to its own into misses."""
+
+import json
+import os
+from collections.abc import Callable
+from pathlib import Path
+
+import pytest
+
+from blackbox import flash
+from blackbox.cluster import run_kiln
+from blackbox.servers import Server
+from blackbox.waiting import wait_until
+from pages import metrics
+
+KEYS = flash.names("key:", 500)
+WARNING = "Flash is missing, failing or too slow"
+
+
+def refusal(*flags: str) -> tuple[int, str]:
+    done = run_kiln("serve", "-l", "127.0.0.1", "-p", "0", "--http-listen", "off", *flags)
+    return done.returncode, done.stderr
+
+
+def findings(node: Server) -> str:
+    """Returns the problems that `kiln status` reports."""
+    checks = json.loads(run_kiln("status", "--server", node.name, "-o", "json").stdout)["checks"]
+    return " ".join(check["finding"] for check in checks if check["level"] != "ok")
+
+
+@pytest.mark.parametrize("size", ["", ":", ":64", ":15m", ":64k", ":1.5g", ":-1g", ":99999999999999999999g"])
+def test_a_malformed_size_is_refused(tmp_path: Path, size: str) -> None:
+    code, message = refusal("--flash", f"{tmp_path}/flash{size}")
+    assert code == 64 and "a size of 16m or more" in message
+    assert list(tmp_path.iterdir()) == []
+
+
+@pytest.mark.parametrize(
+    ("setting", "flags", "code", "words"),
+    [
+        ("flash:16m", ["-M"], 64, "cannot be used with -M"),
+        ("nowhere/flash:16m", [], 78, "No such file or directory"),
+        (".:16m", [], 78, "Is a directory"),
+        ("flash:1p", [], 78, "its disk has room for"),
+    ],
+)
+def test_an_unusable_setting_is_refused(tmp_path: Path, setting: str, flags: list[str], code: int, words: str) -> None:
+    found, message = refusal("--flash", f"{tmp_path}/{setting}", *flags)
+    assert found == code and words in message, message
+
+
+def test_a_foreign_file_is_never_changed(tmp_path: Path) -> None:
+    file = tmp_path / "letter"
+    file.write_text("Dear reader")
+    file.chmod(0o644)
+    code, message = refusal("--flash", f"{file}:16m")
+    assert code == 78 and "not written by Kiln" in message
+    with Server("kiln", "-o", f"ext_path={file}:16m") as node:
+        assert "running without flash" in node.log()
+        assert "extstore_limit_maxbytes" not in node.statistics()
+        wait_until(lambda: WARNING in findings(node), "kiln status warns")
+    assert (file.read_text(), file.stat().st_mode & 0o777) == ("Dear reader", 0o644)
+
+
+def test_two_processes_cannot_share_a_file(tmp_path: Path) -> None:
+    with Server("kiln", *flash.options(tmp_path)) as node:
+        flash.store(node, KEYS)
+        flash.evict(node)
+        code, message = refusal(*flash.options(tmp_path, "32m"))
+        assert code == 75 and "another process uses the flash file" in message
+        assert flash.missing(node, KEYS) == []
+
+
+def test_ext_path_turns_flash_on_and_statistics_follow_the_values(tmp_path: Path) -> None:
+    file = tmp_path / "flash"
+    with Server("kiln", "-m", str(flash.MEMORY), "-o", f"ext_path={file}:64M,ext_threads=4") as node:
+        assert (file.stat().st_size, file.stat().st_mode & 0o777) == (64 << 20, 0o600)
+        assert node.statistics("settings")["kiln_flash"] == str(file)
+        flash.store(node, KEYS)
+        flash.evict(node)
+        assert flash.missing(node, KEYS) == []
+        numbers = {name: int(value) for name, value in node.statistics().items() if value.isdigit()}
+        assert numbers["get_extstore"] == numbers["extstore_objects_read"] == len(KEYS)
+        assert numbers["extstore_bytes_read"] == len(KEYS) * 3000
+        assert len(KEYS) < numbers["extstore_objects_used"] <= numbers["extstore_objects_written"]
+        assert 0 < numbers["extstore_bytes_written"] <= numbers["extstore_bytes_used"] < 64 << 20
+        assert numbers["evictions"] == numbers["miss_from_extstore"] == numbers["kiln_flash_errors"] == 0
+        samples = metrics(node)
+        assert samples["memcached_extstore_objects_read_total"] == len(KEYS)
+        assert samples["memcached_extstore_bytes_limit"] == numbers["extstore_limit_maxbytes"] == (64 << 20) - 4096
+        assert samples["kiln_flash_misses_total"] == 0
+        assert WARNING not in findings(node)
+
+
+def test_the_oldest_values_are_evicted_when_the_log_wraps(tmp_path: Path) -> None:
+    with Server("kiln", *flash.options(tmp_path, "16m")) as node:
+        flash.store(node, KEYS)
+        flash.evict(node)
+        assert flash.missing(node, KEYS) == KEYS
+        assert flash.number(node, "badcrc_from_extstore") == 0
+        assert (tmp_path / "flash").stat().st_size == 16 << 20
+
+
+def flip_bytes(file: Path) -> None:
+    """Changes one byte in every fourth block of the log's start."""
+    with file.open("r+b") as opened:
+        for offset in range(5000, flash.MEMORY << 20, 16384):
+            (byte,) = os.pread(opened.fileno(), 1, offset)
+            os.pwrite(opened.fileno(), bytes([byte ^ 1]), offset)
+        os.fsync(opened.fileno())
+
+
+@pytest.mark.parametrize("damage", [flip_bytes, lambda file: os.truncate(file, 8192)], ids=["damaged", "shortened"])
+def test_damage_costs_only_misses(tmp_path: Path, damage: Callable[[Path], None]) -> None:
+    with Server("kiln", *flash.options(tmp_path)) as node:
+        flash.store(node, KEYS)
+        flash.evict(node)
+        damage(tmp_path / "flash")
+        lost = flash.missing(node, KEYS)
+        assert len(lost) > 0 and (damage is not flip_bytes or len(lost) < len(KEYS))
+        assert metrics(node)["kiln_flash_misses_total"] == flash.number(node, "miss_from_extstore") == len(lost)
+        assert node.log().count("has lost or damaged values") == 1
+        wait_until(lambda: WARNING in findings(node), "kiln status warns")
+        with node.connect() as connection:
+            assert {connection.ask_line(b"add %b 0 0 1\r\nx\r\n" % key) for key in lost} == {b"STORED"}
+
+
+def test_a_deleted_file_serves_until_the_node_stops(tmp_path: Path) -> None:
+    with Server("kiln", *flash.options(tmp_path)) as node:
+        flash.store(node, KEYS)
+        (tmp_path / "flash").unlink()
+        flash.evict(node)
+        assert flash.missing(node, KEYS) == []
