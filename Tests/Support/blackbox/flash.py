@@ -8,7 +8,6 @@ from .servers import Server
 from .waiting import wait_until
 from .wire import Connection
 
-SWITCHES = "UNSAFE_FOR_TESTS_ONLY_KILN"
 #: The client flags of every value that `store` writes.
 FLAGS = 7
 #: The memory of a node in these tests, in MiB. It is small, so that eviction begins soon.
@@ -16,7 +15,7 @@ MEMORY = 16
 #: The size of a node's write buffer. Values that are still in it are not read from the file.
 BUFFER_BYTES = 8 << 20
 #: The size of the values that cause evictions. Larger ones would leave the last segment of small items in memory.
-FILLER_BYTES = 3000
+FILLER_BYTES = 2900
 
 
 def options(folder: Path, size: str = "96m") -> tuple[str, ...]:
@@ -25,7 +24,8 @@ def options(folder: Path, size: str = "96m") -> tuple[str, ...]:
 
 
 def names(prefix: str, count: int) -> list[bytes]:
-    return [f"{prefix}{index}".encode() for index in range(count)]
+    """Returns keys of one length, because eviction may spare an item that is smaller than its neighbours."""
+    return [f"{prefix}{index}".ljust(32, "_").encode() for index in range(count)]
 
 
 def value_of(key: bytes, size: int = 3000) -> bytes:

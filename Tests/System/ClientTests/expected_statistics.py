@@ -2,7 +2,7 @@
 
 _SLAB_MOVER = "pages of slab classes are moved in memcached; Kiln has segments and merges them"
 _LRU_QUEUES = "names a move between memcached's LRU queues; Kiln evicts by merging segments"
-_EXTSTORE = "extstore is not part of Kiln"
+_EXTSTORE = "tunes extstore; Kiln has only ext_item_size, and only with flash"
 _TLS = "names an option of memcached's own TLS build"
 _BUFFERS = "buffers belong to loops, not to connections: kiln_buffer_bytes counts them"
 _NAPI = "thread choice by NAPI id is not offered"

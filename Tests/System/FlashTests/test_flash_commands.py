@@ -2,6 +2,8 @@
 
 import re
 from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
 from dataclasses import dataclass
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -18,13 +20,13 @@ TEXT = [
     *("get KEY", "gets KEY", "gat 900 KEY", "gats 900 KEY", "gat -1 KEY", "get KEY none KEY"),
     *("touch KEY 900", "touch KEY -1", "delete KEY", "incr KEY 1", "decr KEY 1"),
     *(f"{verb} KEY 1 0 3\r\nnew" for verb in ("set", "add", "replace", "append", "prepend")),
-    *("cas KEY 1 0 3 CAS\r\nnew", "cas KEY 1 0 3 1\r\nnew"),
+    *("cas KEY 1 0 3 CAS\r\nnew", "cas KEY 1 0 3 999999\r\nnew"),
     "append KEY 0 0 1\r\na\r\nprepend KEY 0 0 1\r\nb\r\nappend KEY 0 0 1\r\nc\r\nget KEY",
     "get KEY\r\nset KEY 1 0 3\r\nnew\r\nget KEY",
     "get KEY\r\ndelete KEY\r\nget KEY",
     *("mg KEY v", "mg KEY s f t k", "mg KEY v s f c k Oabc q", "mg KEY v T900", "mg KEY v u h", "mg KEY v N30"),
     *(f"ms KEY 3 M{mode}\r\nnew" for mode in "SERAP"),
-    *("ms KEY 3 CCAS\r\nnew", "ms KEY 3 MA C1\r\nnew", "md KEY", "md KEY CCAS", "md KEY x", "ma KEY"),
+    *("ms KEY 3 CCAS\r\nnew", "ms KEY 3 MA C999999\r\nnew", "md KEY", "md KEY CCAS", "md KEY x", "ma KEY"),
     "md KEY I\r\nmg KEY v\r\nmg KEY v",
 ]
 BINARY: dict[str, Callable[[bytes, int], bytes]] = {
@@ -64,9 +66,6 @@ class OwnerAndEntry(Cluster):
 
 def prepared(entry: Server, owner: Server) -> Site:
     flash.store(entry, [*COMMAND_KEYS.values(), *(key for keys in MANY.values() for key in keys)])
-    for size in SIZES:
-        flash.store(entry, [b"size:%d" % size], size)
-    flash.store(entry, [b"small"], 511)
     flash.store(entry, flash.names("flushed:", 20))
     flash.evict(owner)
     return Site(entry, owner)
@@ -118,8 +117,10 @@ def test_text_and_meta_commands(site: Site, command: str) -> None:
 def test_binary_commands(site: Site, command: str) -> None:
     key = COMMAND_KEYS[command]
 
-    def run(connection: Connection, cas: int) -> list[binary.Response]:
-        return [one._replace(cas=one.cas == cas) for one in binary.drain(connection, BINARY[command](key, cas))]
+    def run(_: Connection, cas: int) -> list[binary.Response]:
+        # A connection speaks only one protocol.
+        with site.entry.connect() as connection:
+            return [one._replace(cas=one.cas == cas) for one in binary.drain(connection, BINARY[command](key, cas))]
 
     assert_same_as_in_memory(site, key, run)
 
@@ -163,14 +164,48 @@ def test_values_from_flash_keep_their_place_among_hits_and_misses(site: Site, pr
     assert flash.number(site.owner, "extstore_objects_read") - reads == len(set(keys) - {*in_memory, *deleted})
 
 
-def test_values_of_all_sizes_come_back_and_small_ones_are_evicted(site: Site) -> None:
-    assert [size for size in SIZES if flash.missing(site.entry, [b"size:%d" % size], size)] == []
-    assert flash.missing(site.entry, [b"small"], 511) == [b"small"]
-
-
 def test_a_prefix_flush_removes_values_on_flash(site: Site) -> None:
     keys = flash.names("flushed:", 20)
     assert flash.missing(site.entry, keys[:10]) == []
     with site.entry.connect() as connection:
         assert connection.ask(b"kiln flush flushed:*\r\n", b"END\r\n").startswith(b"VALUE ")
     assert flash.missing(site.entry, keys) == keys
+
+
+def test_values_of_512_bytes_or_more_go_to_flash(tmp_path: Path) -> None:
+    keys = {size: flash.names(f"{size}:", min(200, 3_000_000 // size)) for size in (511, *SIZES)}
+    with Server("kiln", "-t", "1", *flash.options(tmp_path)) as node:
+        for size in keys:
+            flash.store(node, keys[size], size)
+        flash.evict(node)
+        for size in keys:
+            reads = flash.number(node, "extstore_objects_read")
+            lost = flash.missing(node, keys[size], size)
+            was_on_flash = flash.number(node, "extstore_objects_read") > reads
+            assert (was_on_flash, lost == []) == (size in SIZES, size in SIZES), size
+
+
+def test_forced_flash_reads_even_the_smallest_value_from_it(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("UNSAFE_FOR_TESTS_ONLY_KILN", "force-flash")
+    with Server("kiln", *flash.options(tmp_path, "16m")) as node:
+        flash.store(node, [b"key"], 5)
+        assert flash.missing(node, [b"key"], 5) == []
+        assert flash.number(node, "extstore_objects_read") == 1
+
+
+def test_large_values_are_read_only_as_fast_as_clients_take_them(tmp_path: Path) -> None:
+    keys, size = flash.names("large:", 100), 900_000
+    with Server("kiln", "-t", "1", *flash.options(tmp_path, "128m")) as node, ExitStack() as stack:
+        for key in keys:
+            flash.store(node, [key], size)
+            flash.await_writes(node)
+        node.reset_peak()
+        before = node.resident_bytes()
+        connections = [stack.enter_context(node.connect()) for _ in range(8)]
+        for connection in connections:
+            connection.send(b"get %b\r\n" % b" ".join(keys))
+        expected = [(key, flash.value_of(key, size)) for key in keys]
+        with ThreadPoolExecutor(len(connections)) as pool:
+            assert all(pool.map(lambda connection: flash.read_values(connection) == expected, connections))
+        # The replies have 720 MB in all.
+        assert node.peak_resident_bytes() < before + (150 << 20)

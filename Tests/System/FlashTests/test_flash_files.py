@@ -49,6 +49,17 @@ def test_an_unusable_setting_is_refused(tmp_path: Path, setting: str, flags: lis
     assert found == code and words in message, message
 
 
+def test_saved_items_cannot_share_the_file(tmp_path: Path) -> None:
+    code, message = refusal(*flash.options(tmp_path), "--save-to", str(tmp_path / "flash"))
+    assert code == 64 and "needs a file of its own" in message
+
+
+def test_the_file_can_be_in_a_new_data_directory(tmp_path: Path) -> None:
+    folder = tmp_path / "new"
+    with Server("kiln", "--data-dir", str(folder), "--peer-listen", "127.0.0.1:0", *flash.options(folder, "16m")):
+        assert (folder / "flash").stat().st_size == 16 << 20
+
+
 def test_a_foreign_file_is_never_changed(tmp_path: Path) -> None:
     file = tmp_path / "letter"
     file.write_text("Dear reader")

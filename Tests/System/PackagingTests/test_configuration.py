@@ -43,6 +43,7 @@ def test_each_value_is_shown_with_its_source(tmp_path: Path) -> None:
 
 #: Values that one option or another takes.
 SAMPLES = ["true", "false", "1024", "2048", "1", "2", "a:1", "b:2", "a=never", "b=auto", "a=100", "b=200", "a*", "b*"]
+SAMPLES += ["a:16m", "b:32m"]
 
 
 def printed(*arguments: str, **variables: str) -> dict[str, tuple[str, str]]:

@@ -90,6 +90,7 @@ def valid_changes(folder, users, identity):
         "max-item-size": ["1m", "2m"],
         "memory-file": [None, f"{folder}/a.memory", f"{folder}/b.memory"],
         "save-to": [None, f"{folder}/saved"],
+        "flash": [None, f"{folder}/a.flash:16m", f"{folder}/a.flash:32m"],
         "pidfile": [None, f"{folder}/a.pid", f"{folder}/b.pid"],
         "hot-keys": ["on", "off"],
     }
