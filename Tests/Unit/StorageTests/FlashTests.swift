@@ -35,7 +35,9 @@ struct FlashTests {
         for key in 0..<8_000 { bed.set(key, value(key)) }
         #expect(bed.item(0) == nil)
         while bed.store.maintain(at: bed.now) {}
-        let (references, served) = (bed.store.referenceCount, (0..<8_000).count { bed.item($0) != nil })
+        let (references, served) = (
+            bed.store.referenceCount, (0..<8_000).count { bed.item($0) != nil }
+        )
         #expect(references < 2_000 && served > 1_500)
         bed.store.checkInvariants(pool: bed.pool)
     }

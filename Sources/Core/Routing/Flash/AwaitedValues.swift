@@ -39,7 +39,7 @@ struct AwaitedValues {
     /// The bytes being read at which a connection's further reads wait, and those of all others.
     private static let window = (connection: 2 << 20, loop: 8 << 20)
     /// The size of the values that are read even while the loop's clients leave replies unread.
-    private static let smallBytes = 64 << 10
+    static let smallBytes = 64 << 10
     /// The number of a connection's open replies, and of the loop's entries, that pause it.
     private static let pausing = (connection: 64, loop: 1_024)
 
@@ -49,6 +49,8 @@ struct AwaitedValues {
     var isForced = false
     /// False while the loop's clients have too many unread replies.
     var hasRoom = true
+    /// The time until which the loop counts as reading large values from flash.
+    var largeUntil = Instant(nanoseconds: .min)
     /// The replies that have all their values or misses.
     var filled: ArraySlice<Filled> = []
     private var entries: [UInt64: Entry] = [:]
@@ -103,7 +105,8 @@ struct AwaitedValues {
         var (served, passed) = ([ConnectionNumber?](), [ConnectionNumber?]())
         for connection in turns {
             let before = lanes[connection]?.waiting.count
-            while let number = lanes[connection]?.waiting.first, mayBegin(number, replies, at: now) {
+            while let number = lanes[connection]?.waiting.first, mayBegin(number, replies, at: now)
+            {
                 lanes[connection]?.waiting.removeFirst()
                 let isOpen = connection.map { replies.connections.find($0) != nil } ?? true
                 begin(number, isOpen ? host.flash : nil, loop: host.loop, at: now)
@@ -114,7 +117,9 @@ struct AwaitedValues {
         turns = passed + served
     }
 
-    private func mayBegin(_ number: UInt64, _ replies: borrowing ReplyOrder, at now: Instant) -> Bool {
+    private func mayBegin(_ number: UInt64, _ replies: borrowing ReplyOrder, at now: Instant)
+        -> Bool
+    {
         guard readingBytes < Self.window.loop, let entry = entries[number] else { return false }
         guard case .slot(let request, _, _) = entry.held.reply,
             let queue = replies.connections.find(request.connection)

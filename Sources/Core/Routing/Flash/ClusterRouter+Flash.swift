@@ -13,6 +13,12 @@ extension ClusterRouter {
         reviewCare()
     }
 
+    /// True if large values were recently read from flash.
+    ///
+    /// The event loop should then execute few commands at a time, because the values that they find
+    /// in memory are copied if they wait behind one from flash.
+    public var readsLargeValues: Bool { now.instant < values.largeUntil }
+
     /// Takes the gap of the command that has just run; a peer's request is held when it ends.
     @usableFromInline @inline(never)
     mutating func awaitValue(
@@ -20,6 +26,9 @@ extension ClusterRouter {
     ) -> Execution {
         guard let gap = reply.gap.take() else { return .done(result) }
         values.current.append(gap)
+        if gap.place.count > AwaitedValues.smallBytes {
+            values.largeUntil = now.instant.advanced(by: .seconds(10))
+        }
         if connection.isPeer { return .done(result) }
         return .held(result, replyStart: gap.reply.lowerBound - reply.splicedCount)
     }

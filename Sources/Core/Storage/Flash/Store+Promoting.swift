@@ -51,7 +51,7 @@ extension Store {
         fresh.write(shape, like: old, place, isResident: true)
         value.withUnsafeBytes { fresh.writeValue([parts.front, $0, parts.back]) }
         // Its first read does not count, as for a new item.
-        
+
         Index.setFrequency(item.word, max(0, Index.frequency(item.word) - 1))
         counts.totalItems &-= 1
         flash.promotions &+= 1

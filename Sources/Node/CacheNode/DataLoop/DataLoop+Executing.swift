@@ -38,6 +38,7 @@ extension DataLoop {
         clients.closeCutConnections(&router)
         counters.add(.keys, count)
         batch.removeAll()
+        if router.readsLargeValues { batch.shorten() }
         traffic.carryOut(&clients, &router)
     }
 

@@ -20,7 +20,6 @@ struct FlashReport {
         }
     }
 
-
     /// The lines of `stats`. Those that are always 0 are there for tools that require them.
     var statistics: [(StaticString, UInt64)] {
         [
