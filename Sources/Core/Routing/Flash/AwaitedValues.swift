@@ -49,8 +49,8 @@ struct AwaitedValues {
     var isForced = false
     /// False while the loop's clients have too many unread replies.
     var hasRoom = true
-    /// The time until which the loop counts as reading large values from flash.
-    var largeUntil = Instant(nanoseconds: .min)
+    /// The size of the largest value that was recently read, if large, and the time until it counts.
+    var largest = (bytes: 0, until: Instant(nanoseconds: .min))
     /// The replies that have all their values or misses.
     var filled: ArraySlice<Filled> = []
     private var entries: [UInt64: Entry] = [:]
@@ -77,7 +77,9 @@ struct AwaitedValues {
 
     /// Returns true if a connection with this many open replies must not add any for now.
     func pauses(after replies: Int) -> Bool {
-        !current.isEmpty && (replies > Self.pausing.connection || entries.count > Self.pausing.loop)
+        guard let gap = current.first else { return false }
+        return gap.place.count > Self.smallBytes || replies > Self.pausing.connection
+            || entries.count > Self.pausing.loop
     }
 
     /// Adds a reply with the ``current`` gaps.

@@ -13,11 +13,12 @@ extension ClusterRouter {
         reviewCare()
     }
 
-    /// True if large values were recently read from flash.
+    /// The number of commands to execute at a time while large values are read from flash; else nil.
     ///
-    /// The event loop should then execute few commands at a time, because the values that they find
-    /// in memory are copied if they wait behind one from flash.
-    public var readsLargeValues: Bool { now.instant < values.largeUntil }
+    /// The values that commands find in memory are copied if they wait behind one from flash.
+    public var batchLimit: Int? {
+        now.instant < values.largest.until ? max(1, (1 << 20) / values.largest.bytes) : nil
+    }
 
     /// Takes the gap of the command that has just run; a peer's request is held when it ends.
     @usableFromInline @inline(never)
@@ -26,8 +27,9 @@ extension ClusterRouter {
     ) -> Execution {
         guard let gap = reply.gap.take() else { return .done(result) }
         values.current.append(gap)
-        if gap.place.count > AwaitedValues.smallBytes {
-            values.largeUntil = now.instant.advanced(by: .seconds(10))
+        let recent = now.instant < values.largest.until ? values.largest.bytes : 0
+        if gap.place.count > max(AwaitedValues.smallBytes, recent / 2) {
+            values.largest = (gap.place.count, now.instant.advanced(by: .seconds(10)))
         }
         if connection.isPeer { return .done(result) }
         return .held(result, replyStart: gap.reply.lowerBound - reply.splicedCount)

@@ -38,7 +38,7 @@ extension DataLoop {
         clients.closeCutConnections(&router)
         counters.add(.keys, count)
         batch.removeAll()
-        if router.readsLargeValues { batch.shorten() }
+        if let count = router.batchLimit { batch.shorten(to: count) }
         traffic.carryOut(&clients, &router)
     }
 

@@ -57,7 +57,7 @@ struct RequestBatch: ~Copyable {
     var isFull: Bool { count >= room }
 
     /// Keeps the next batch short, so that a client can be paused after a few large replies.
-    mutating func shorten() { room = 2 }
+    mutating func shorten(to count: Int) { room = count }
 
     /// Counts a forwarded read and marks the batch full if the client has reached its limit.
     @inline(__always)
