@@ -146,7 +146,7 @@ def test_halves_of_commands(start_server: Callable[..., Server]) -> None:
         sender = server.connect()
         senders.append(sender)
         with contextlib.suppress(ConnectionError):
-            sender.send(b"set half%d 0 0 64000\r\n" % number + b"x" * 30_000)
+            sender.send(b"set half%d 0 0 32000\r\n" % number + b"x" * 30_000)
     with server.connect() as connection:
         for _ in range(20):
             connection.send(b"set a 0 0 10\r\n01234")
