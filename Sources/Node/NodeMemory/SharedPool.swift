@@ -14,7 +14,7 @@ package final class SharedPool: Sendable {
         var pool: SegmentPool
         var segments: AddressRange
         var infos: AddressRange
-        /// The first 2 MiB part of the file that has not been checked for a huge page since its use.
+        /// The first 2 MiB part of the file that was not checked for a huge page since its use.
         var nextPage = 0
         /// The bytes at the start of the range in which the kernel may not create huge pages.
         var protectedBytes = 0

@@ -45,7 +45,7 @@ import Testing
             count += 1
             try #require(count < 50)
         }
-        #expect(count >= 3, "at most a quarter at a time")
+        #expect(count == 1, "up to half of the ring at a time")
         let table = try RoutingTable(try #require(cluster["b"].installed), for: Self.b)
         #expect(abs(table.shares[1].share - 0.5) < 0.05)
         let first = Version(epoch: 1, counter: 0)
@@ -90,7 +90,7 @@ import Testing
         cluster.nodes["a"]?.installs = true
         cluster.step(.installed(epoch: epoch), on: "a")
         cluster.run(milliseconds: 300)
-        #expect(try handOff(cluster).id != id)
+        #expect(cluster["a"].instance.topology?.handOffs.contains { $0.id == id } == false)
     }
 
     @Test func aTargetWithoutTheLastChangesBeginsWithNothing() throws {

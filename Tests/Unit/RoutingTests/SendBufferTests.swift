@@ -4,7 +4,9 @@ import Testing
 @testable import Routing
 
 struct SendBufferTests {
-    @Test("a large command follows the waiting bytes, whatever the socket takes", arguments: [0, 2, 3, 1_000, 40_003])
+    @Test(
+        "a large command follows the waiting bytes, whatever the socket takes",
+        arguments: [0, 2, 3, 1_000, 40_003])
     func keepsTheRest(taken: Int) {
         let (buffer, large) = (SendBuffer(), (0..<40_000).map { UInt8(truncatingIfNeeded: $0) })
         var sent: [UInt8] = []

@@ -5,7 +5,7 @@ enum TypeSizes {
     /// The types that have more, with numbers that may only be lowered.
     static let largerLimits: [String: Int] = [
         "CacheNode.DataLoop": 30,
-        "CacheNode.NodeConfiguration": 48,
+        "CacheNode.NodeConfiguration": 47,
         "CacheNode.NodeShared": 35,
         "ControlPlane.ControlPlaneInstance": 49,
         "ControlPlane.ControlPlaneSettings": 31,

@@ -49,7 +49,7 @@ struct AwaitedValues {
     var isForced = false
     /// False while the loop's clients have too many unread replies.
     var hasRoom = true
-    /// The size of the largest value that was recently read, if large, and the time until it counts.
+    /// The size of the largest of the large values read recently, and the time until it counts.
     var largest = (bytes: 0, until: Instant(nanoseconds: .min))
     /// The replies that have all their values or misses.
     var filled: ArraySlice<Filled> = []

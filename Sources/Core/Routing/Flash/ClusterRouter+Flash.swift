@@ -13,7 +13,7 @@ extension ClusterRouter {
         reviewCare()
     }
 
-    /// The number of commands to execute at a time while large values are read from flash; else nil.
+    /// The number of commands to execute at a time while large values come from flash; else nil.
     ///
     /// The values that commands find in memory are copied if they wait behind one from flash.
     public var batchLimit: Int? {

@@ -60,7 +60,7 @@ extension Store {
 
     /// Returns true if a value that a client has read should return to memory.
     ///
-    /// Most are read only once. One that the log will soon pass returns so that it is written again.
+    /// Most are read only once. One that the log will soon pass returns, to be written again.
     private mutating func isWorthMemory(_ item: Item, _ parts: FlashValue) -> Bool {
         Index.frequency(item.word) > 1 || parts.count > parts.place.count
             || flash.device?.log.isRecent(parts.place) == false

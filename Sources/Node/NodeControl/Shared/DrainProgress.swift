@@ -23,7 +23,8 @@ struct DrainProgress {
         let part = min(1, lastShare / firstShare)
         let amount = """
             \(Int((part * 100).rounded(.up)))% of this node's keys, about \
-            \(Int((part * Double(storedBytes) / 1_048_576).rounded(.up))) MiB of items, were not handed off
+            \(Int((part * Double(storedBytes) / 1_048_576).rounded(.up))) MiB of items, were \
+            not handed off
             """
         guard !isMember else {
             return logger.notice("\(amount): no other node could take them")
