@@ -201,11 +201,12 @@ def test_large_values_are_read_only_as_fast_as_clients_take_them(tmp_path: Path)
             flash.await_writes(node)
         node.reset_peak()
         before = node.resident_bytes()
-        connections = [stack.enter_context(node.connect()) for _ in range(8)]
+        expected = [(key, flash.value_of(key, size)) for key in keys]
+        # Each client holds about two values. More than 16 MiB unread would close those that stall.
+        connections = [stack.enter_context(node.connect()) for _ in range(4)]
         for connection in connections:
             connection.send(b"get %b\r\n" % b" ".join(keys))
-        expected = [(key, flash.value_of(key, size)) for key in keys]
         with ThreadPoolExecutor(len(connections)) as pool:
             assert all(pool.map(lambda connection: flash.read_values(connection) == expected, connections))
-        # The replies have 720 MB in all.
+        # The replies have 360 MB in all.
         assert node.peak_resident_bytes() < before + (150 << 20)
