@@ -153,6 +153,7 @@ def stopping(options: argparse.Namespace) -> Result:
         staying.verb("weight n1 1")
         staying.verb("drain n0")
         staying.verb("rebalance resume")
+        wait_until(lambda: staying.verb("rebalance")["hand_offs"], "the other node has its weight")
         start = time.monotonic()
         leaving.process.send_signal(signal.SIGTERM)
         leaving.process.wait(3_600)

@@ -110,9 +110,10 @@ def test_a_node_in_quarantine_is_named():
 
 
 def test_an_older_release_is_named(monkeypatch):
-    with Cluster([1, 1, 1]) as cluster, monkeypatch.context() as former:
-        use_previous_release(former)
-        cluster.restart(2)
+    with Cluster([1, 1, 1]) as cluster:
+        with monkeypatch.context() as former:
+            use_previous_release(former)
+            cluster.restart(2)
         assert await_problem(cluster.nodes[0], "versions", "runs on n2")["command"] == "kiln restart --all"
 
 
