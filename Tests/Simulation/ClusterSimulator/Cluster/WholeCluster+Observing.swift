@@ -110,6 +110,10 @@ extension WholeCluster {
         countKept(operation.key, before, after, process)
         try judgeFence(operation, before, after, execution.reply, on: node, process)
         try ledger.executed(operation, before, after, at: world.now)
+        // A delete also removes a received item that the table hides, unseen by the ledger.
+        if operation.deletes, before == nil {
+            process.arrival?.received[operation.key] = nil
+        }
         noteBackup(of: operation, loop)
         // Changes made by a turn that paused past its lease are neither acknowledged nor served.
         if after != before || execution.isShortened, process.lease.end > clock(of: node.index) {
