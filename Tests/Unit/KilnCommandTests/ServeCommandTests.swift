@@ -203,7 +203,6 @@ import Testing
             $0.memoryFile = "/dev/shm/a"
             $0.ignoredOptions = [
                 "-N 2",
-                
                 "-o idle_timeot=5 (memcached has no such option; did you mean idle_timeout?)",
             ]
         },

@@ -1,6 +1,8 @@
 // The interface between the shards and a node's flash file, which is either real or simulated.
 
-/// A node's log of evicted values. No call waits for the device.
+/// A node's log of evicted values.
+///
+/// No call waits for the device.
 public protocol FlashDevice: AnyObject, Sendable {
     /// The log's current positions.
     var log: FlashLog { get }

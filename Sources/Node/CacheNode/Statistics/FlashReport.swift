@@ -20,7 +20,9 @@ struct FlashReport {
         }
     }
 
-    /// The lines of `stats`. Those that are always 0 are there for tools that require them.
+    /// The lines that `stats` prints.
+    ///
+    /// Those that are always 0 are there for tools that require them.
     var statistics: [(StaticString, UInt64)] {
         [
             ("get_extstore", counts.readValues + counts.lostValues),
