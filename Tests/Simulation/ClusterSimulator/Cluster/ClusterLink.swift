@@ -19,6 +19,8 @@ final class ClusterLink {
     /// The machine that the member's address leads to.
     let receiver: Int
     var state = State.down
+    /// True while a drill keeps the link from reconnecting.
+    var isBlocked = false
     /// The current connection's number; messages from earlier connections are dropped.
     var connection: UInt64 = 0
     /// The process and the loop at the other end.

@@ -50,6 +50,7 @@ enum ClusterSimulation {
             try cluster.run(until: cluster.world.now + afterwards)
             try cluster.restartUnderLoad()
             try cluster.drill()
+            try cluster.oweDeletes()
             try cluster.dropWrites()
             try cluster.rejoin()
             try cluster.returnWarm()

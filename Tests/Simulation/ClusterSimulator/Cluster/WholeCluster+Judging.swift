@@ -197,6 +197,17 @@ extension WholeCluster {
         }.joined(separator: "; ")
     }
 
+    /// Runs until the table has not changed for a second, and the cluster is healthy.
+    mutating func awaitStableTable() throws(Finding) {
+        let end = world.now + ClusterSimulation.recovery
+        var epoch: UInt64?
+        while epoch != pool.table?.epoch, world.now < end {
+            epoch = pool.table?.epoch
+            try run(until: world.now + 1_000_000_000)
+        }
+        try settle(within: ClusterSimulation.recovery, "a cluster comes to rest")
+    }
+
     /// Runs until the cluster is healthy, and throws if that takes longer than `limit`.
     mutating func settle(within limit: Int64, _ property: String) throws(Finding) {
         let began = world.now

@@ -7,7 +7,8 @@ import Primitives
 extension WholeCluster {
     /// Compares a table that is seen for the first time with the one before it.
     ///
-    /// Earlier versions of a key may stay valid only if its new owner has the latest one.
+    /// Earlier versions of a key may stay valid only if its new owner has the latest one, and
+    /// no version may become valid again.
     func judgeBounds(of topology: Topology, on node: ClusterNode) throws(Finding) {
         guard topologies[topology.epoch] == nil, let previous = topologies[topology.epoch - 1]
         else { return }
@@ -17,12 +18,18 @@ extension WholeCluster {
             after = try RoutingTable(topology, for: node.id)
         } catch { throw Finding("every topology makes a table", "\(node.name): \(error)") }
         for key in keys.indices {
+            try judgeBackup(of: key, from: before, to: after)
             let bytes = keys[key]
             let route = after.route(bytes.span.bytes, hashes[key])
             let owner = topology.members[Int(route.owner)]
             let loser = previous.members[Int(before.route(bytes.span.bytes, hashes[key]).owner)]
+            let lowest = after.minVersion(of: bytes.span.bytes, hashes[key])
+            guard lowest >= before.minVersion(of: bytes.span.bytes, hashes[key]) else {
+                throw Finding(
+                    "an invalid item stays invalid",
+                    "table \(topology.epoch) lowers the minimum version of key-\(key)")
+            }
             guard owner.id != loser.id || owner.bootID != loser.bootID,
-                case let lowest = after.minVersion(of: bytes.span.bytes, hashes[key]),
                 lowest < Version(epoch: topology.epoch, counter: 0)
             else { continue }
             let handOff = previous.handOffs.first {

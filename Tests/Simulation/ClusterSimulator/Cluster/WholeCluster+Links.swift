@@ -77,6 +77,7 @@ extension WholeCluster {
             return world.schedule(action, after: max(loop.resumesAt - world.now, 1_000_000))
         }
         switch event.kind {
+        case .due where link.isBlocked: retry(link, event.owner)
         case .due:
             if link.state != .open { open(link, event.owner) }
         case .welcome(let clock, let bootID, let receiverLoop):
@@ -128,6 +129,26 @@ extension WholeCluster {
         retry(link, owner)
         loop.router.linkClosed(link.number)
         try carryOut(loop)
+    }
+
+    /// Closes some of a node's links, and keeps them closed until the caller unblocks them.
+    ///
+    /// The control planes can still reach each other, so this alone removes no member.
+    mutating func blockLinks(
+        of index: Int, where isChosen: (ClusterLink) -> Bool
+    ) throws(Finding) -> [ClusterLink] {
+        var blocked: [ClusterLink] = []
+        for loop in nodes[index].process?.loops ?? [] {
+            // A loop receives no events in the middle of a turn.
+            try run(atMost: Self.drillPatience) { _ in !loop.isBusy }
+            for link in loop.links where isChosen(link) {
+                link.isBlocked = true
+                blocked.append(link)
+                try drop(link, loop)
+            }
+            wake(loop.address, after: 1_000)
+        }
+        return blocked
     }
 
     /// Notifies the control plane that a link to a member has failed.

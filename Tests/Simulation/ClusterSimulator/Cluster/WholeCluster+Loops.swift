@@ -195,6 +195,7 @@ extension WholeCluster {
             try closeCutConnections(loop)
         case .frame(let frame): try serve(frame, loop)
         case .answer(let answer): try take(answer, loop)
+        case .mail(.values(let results)): try take(results, loop)
         case .mail(let mail): loop.router.handleMail(mail)
         }
         try carryOut(loop)

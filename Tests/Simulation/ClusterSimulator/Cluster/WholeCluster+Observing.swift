@@ -263,7 +263,9 @@ extension WholeCluster {
     mutating func judge(_ frame: ClusterFrame, answer: [UInt8], _ loop: ClusterLoop) throws(Finding)
     {
         let answer = Array(answer.dropFirst(PeerFrame.headerBytes))
-        guard frame.header.kind != .backup else { return }
+        guard frame.header.kind != .backup else {
+            return try judgeAcceptance(ofBackup: frame, answer: answer, loop)
+        }
         guard frame.header.kind == .handOff else { return count(frame, answer: answer, loop) }
         world.coverage.add(.handOffMessages)
         let verdict = HandOffHeader(answer.span.bytes)

@@ -239,7 +239,7 @@ struct WholeCluster {
         case .itemsRestamped(let loop, let epoch):
             guard process(loop) != nil, !postponeControl(action, for: loop.machine) else { return }
             try step(.itemsRestamped(epoch: epoch), on: loop.machine)
-        case .flashRead(let loop, let read): finish(read, at: loop)
+        case .flashRead(let loop, let read): try finish(read, at: loop)
         case .link(let event): try handle(event, action)
         case .replies(let replies): try deliver(replies)
         case .clientFlush(let flush): try ask(flush, action)

@@ -72,11 +72,11 @@ public enum CoverageEvent: Int, CaseIterable, Sendable {
     case lockGrants, lockWaits, lockRenewals, locksForsaken, lockRetries, locksRefused
     case fencedWrites, lateWritesRefused, tokensLostWithOwners, locksRenewedLate
     // Whole nodes: a leader that applies entries after its followers.
-    case readsAtLaggingLeaders
+    case readsAtLaggingLeaders, owedDeletesDrilled
     // Backups
     case repliesHeld, writesBackedUp, backupReads, backupsStuck, backupMessagesDelayed
-    case valuesDemoted, valuesRead, valuesLoaded, valuesLost, flashStalls
-    case machinesLostWithBackups
+    case valuesDemoted, valuesRead, valuesLoaded, valuesLost, flashStalls, flushesDuringReads
+    case machinesLostWithBackups, ownersLostWithWrites, forgottenKeysChosen, backupNodesLagging
 }
 
 extension CoverageEvent {
@@ -116,12 +116,13 @@ extension CoverageEvent {
     /// Events of a cluster with backups.
     public static let backups: [CoverageEvent] = [
         .repliesHeld, .writesBackedUp, .backupReads, .backupsStuck, .backupMessagesDelayed,
-        .machinesLostWithBackups,
+        .machinesLostWithBackups, .ownersLostWithWrites, .forgottenKeysChosen, .backupNodesLagging,
     ]
 
     /// The events of a cluster with flash.
     public static let flash: [CoverageEvent] = [
         .valuesDemoted, .valuesRead, .valuesLoaded, .valuesLost, .flashStalls,
+        .flushesDuringReads,
     ]
 
     /// Events of a near node and its programs.
@@ -154,7 +155,7 @@ extension CoverageEvent {
         .nearFetches, .nearReads, .knownMisses, .ownCopiesReleased, .copiesReleased,
         .copiesUnprofitable, .directoriesFull, .leasesWithheld, .nearCopiesExpired,
         .softAnswers, .lateAnswers, .oldValuesDeleted, .newValuesSpared, .touchedValuesSpared,
-        .slowReplies, .returnsAwaited,
+        .slowReplies, .returnsAwaited, .owedDeletesDrilled,
         .abandonedValuesRefused, .abandonedValuesFollowed,
         .addressesClosed, .addressesReopened, .commandsAtReopened, .failovers, .droppedWritesRead,
         .commandsUnderBounds, .valuesHidden, .renewedValuesHidden,

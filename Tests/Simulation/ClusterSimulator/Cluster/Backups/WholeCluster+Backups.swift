@@ -2,6 +2,9 @@
 //
 // - When a write is acknowledged, no node could answer a read with an older value as a backup node.
 // - By then the key's backup node has the value, unless it had to evict or flush it.
+// - It also knows the earlier prefix flushes of the key, which would otherwise remove the value.
+// - It accepts only messages of a backup in its table, and has no copy that counts as a backup.
+// - It takes over when the owner loses its items, and a backup that was interrupted starts empty.
 // - A command on a chosen key gets no soft answer, and no miss that no node has found.
 import ControlPlane
 import DataPlane
@@ -34,7 +37,8 @@ struct BackupPlanning {
 /// The backup under which an owner executed a write.
 struct BackupOfWrite {
     let backup: Backup
-    let knownFlush: UInt64
+    /// The newest prefix flush that the owner knew, and the newest of those that cover the key.
+    let knownFlush, coveringFlush: UInt64
 }
 
 extension WholeCluster {
@@ -72,7 +76,12 @@ extension WholeCluster {
             let backup = loop.gate?.table.topology.backup(of: nodes[loop.address.machine].id),
             backup.id == shard.shard.backups.source.id
         else { return }
-        operation.backup = BackupOfWrite(backup: backup, knownFlush: shard.knownFlush)
+        let known = shard.knownFlush
+        let covering = process(loop.address)?.news?.flushes.flushes.last {
+            $0.number <= known && bytes.starts(with: $0.prefix)
+        }
+        operation.backup = BackupOfWrite(
+            backup: backup, knownFlush: known, coveringFlush: covering?.number ?? 0)
     }
 
     /// Checks the backups of a key after its client was answered.
@@ -89,6 +98,7 @@ extension WholeCluster {
         for node in nodes {
             guard let process = node.process else { continue }
             try judgeReadableBackup(of: operation.key, on: node, process)
+            try judgeCopy(ofChosen: operation.key, on: node, process)
             if reply == .done, node.id == operation.backup?.backup.node {
                 try judgeConfirmation(of: operation, on: node, process)
             }
@@ -114,6 +124,41 @@ extension WholeCluster {
             "\(node.name) has \(item) as key-\(key) under table \(gate.table.epoch)")
     }
 
+    /// Checks that a backup node has no copy at or above its bound, even while the key moves.
+    ///
+    /// Such a copy stays in storage when its lease expires, and counts once the key has arrived.
+    private func judgeCopy(
+        ofChosen key: Int, on node: ClusterNode, _ process: ClusterProcess
+    ) throws(Finding) {
+        let (bytes, shard) = (keys[key], process.shards[key % Self.shardsPerNode])
+        guard shard.copy(of: bytes) != nil, let table = process.table,
+            table.epoch == pool.table?.epoch, table.isChosen(bytes.span.bytes),
+            case let route = table.route(bytes.span.bytes, hashes[key]),
+            let backup = table.topology.backup(of: table.topology.members[Int(route.owner)].id),
+            backup.node == node.id,
+            let version = shard.version(of: bytes, at: clock(of: node.index)),
+            version.epoch >= max(backup.since, table.arcEpoch(route))
+        else { return }
+        throw Finding(
+            "no copy counts as a backup",
+            "\(node.name) has a copy of key-\(key) from epoch \(version.epoch)")
+    }
+
+    /// Checks that a node confirms a message only if its newest table has the message's backup.
+    func judgeAcceptance(ofBackup frame: ClusterFrame, answer: [UInt8], _ loop: ClusterLoop)
+        throws(Finding)
+    {
+        guard let header = HandOffHeader(answer.span.bytes), header.kind == .applied,
+            let newest = process(loop.address)?.loops.max(by: { $0.router.epoch < $1.router.epoch })
+        else { return }
+        let node = nodes[loop.address.machine]
+        let backup = newest.gate?.table.topology.backup(of: frame.node)
+        guard backup?.id != header.id || backup?.node != node.id else { return }
+        throw Finding(
+            "no message counts for a later backup",
+            "\(node.name) confirms backup \(header.id) under table \(newest.router.epoch)")
+    }
+
     private mutating func judgeConfirmation(
         of write: ClusterOperation, on node: ClusterNode, _ process: ClusterProcess
     ) throws(Finding) {
@@ -121,12 +166,18 @@ extension WholeCluster {
         let shard = process.shards[key % Self.shardsPerNode]
         guard write.hasWritten, !write.isQuiet, let value = write.after, let noted = write.backup,
             ledger.latest(key) == value, ends[value.value] == nil,
-            backups.evictedAt[key] ?? -1 < write.began, shard.knownFlush == noted.knownFlush,
+            backups.evictedAt[key] ?? -1 < write.began, shard.knownFlush <= noted.knownFlush,
             let table = process.table, table.topology.lists(node.id, bootID: process.bootID),
             topologies.keys.max() == table.epoch, table.topology.backups.contains(noted.backup),
             value.version >= table.minVersion(of: bytes.span.bytes, hashes[key]).value,
             let bound = table.backup(of: bytes.span.bytes, hashes[key])?.bound
         else { return }
+        guard shard.knownFlush >= noted.coveringFlush else {
+            throw Finding(
+                "an earlier flush does not remove an acknowledged value",
+                "\(node.name) confirms \(write.brief) before it knows flush \(noted.coveringFlush)")
+        }
+        guard shard.knownFlush == noted.knownFlush else { return }
         world.coverage.add(.writesBackedUp)
         let now = ClockReading(instant: clock(of: node.index), unixSeconds: 1_800_000_000)
         let item = shard.peek(bytes, notBefore: bound, at: now)
@@ -134,6 +185,39 @@ extension WholeCluster {
         throw Finding(
             "an acknowledged value is on the backup node",
             "\(write.brief) stored \(value), and \(node.name) has \(String(describing: item))")
+    }
+
+    /// Checks that an interrupted backup starts empty, and that a lost owner's backup is used.
+    func judgeBackup(of key: Int, from before: RoutingTable, to after: RoutingTable) throws(Finding)
+    {
+        let (bytes, hash, epoch) = (keys[key], hashes[key], after.epoch)
+        guard let old = before.backup(of: bytes.span.bytes, hash) else {
+            // The arc of a completed hand-off has had no backup since it got its epoch.
+            let isDelivered = before.topology.handOffs.contains {
+                $0.phase == .switched
+                    && ArcSet($0.arcs, on: before.placement).contains(bytes.span.bytes, hash)
+            }
+            guard !isDelivered, let new = after.backup(of: bytes.span.bytes, hash),
+                new.bound.epoch < epoch
+            else { return }
+            throw Finding(
+                "a backup that has missed changes does not count",
+                "table \(epoch) backs up key-\(key) again, from epoch \(new.bound.epoch)")
+        }
+        let (owner, node) = (before.topology.members[old.owner], before.topology.members[old.node])
+        let next = after.topology.members[Int(after.route(bytes.span.bytes, hash).owner)]
+        let members = after.topology.members
+        let keepsItems = members.contains {
+            $0.id == owner.id && ($0.bootID == owner.bootID || $0.heirOf == owner.bootID)
+        }
+        guard !keepsItems, next.id != node.id,
+            members.contains(where: {
+                $0.id == node.id && $0.bootID == node.bootID && $0.weight > 0
+            })
+        else { return }
+        throw Finding(
+            "a backup node takes over from a lost owner",
+            "table \(epoch) gives key-\(key) of \(owner.name) to \(next.name), not \(node.name)")
     }
 
     /// Sometimes breaks a link behind a backup message, which then arrives after its successors.

@@ -31,6 +31,9 @@ extension WholeCluster {
             }
             try loseMachine(&values)
         }
+        if backups.random.chance(permille: 500) { try delayBackupNode() }
+        if backups.random.chance(permille: 350) { try loseOwnerWithWrite() }
+        if backups.random.chance(permille: 350) { try chooseForgottenKeys() }
         (areClientsHeld, backups.isDrilling) = (false, false)
         try backUp(adding: [], removing: leaderControl?.topology?.ring.backups.prefixes ?? [])
         // The other drills count on a ledger in which no change was lost.
@@ -40,12 +43,12 @@ extension WholeCluster {
         ledger.wasChosen = keys.map { _ in false }
     }
 
-    private var leaderControl: ControlPlaneInstance? {
+    var leaderControl: ControlPlaneInstance? {
         leader.flatMap { nodes[$0].process?.control }
     }
 
     /// Changes the list, and repeats the request if a leader loses it.
-    private mutating func backUp(adding: [[UInt8]], removing: [[UInt8]]) throws(Finding) {
+    mutating func backUp(adding: [[UInt8]], removing: [[UInt8]]) throws(Finding) {
         for _ in 0..<20 {
             if let leader { try ask(.backUp(adding: adding, removing: removing), at: leader) }
             try run(until: world.now + 500_000_000)
@@ -56,7 +59,7 @@ extension WholeCluster {
     }
 
     /// Waits until nothing moves and all is protected; nil if the cluster cannot protect its keys.
-    private mutating func awaitProtection() throws(Finding) -> BackupList? {
+    mutating func awaitProtection() throws(Finding) -> BackupList? {
         var (since, epoch) = (world.now, UInt64(0))
         let end = world.now + ClusterSimulation.recovery
         while world.now < end {
@@ -110,7 +113,7 @@ extension WholeCluster {
     }
 
     /// Stores a value, and repeats the write only if it was in flight when its owner was lost.
-    private mutating func store(_ key: Int, through entries: [Int]) throws(Finding) -> String? {
+    mutating func store(_ key: Int, through entries: [Int]) throws(Finding) -> String? {
         for _ in 0..<3 {
             let entry = backups.random.pick(entries) ?? 0
             let (write, reply) = try carryOut(

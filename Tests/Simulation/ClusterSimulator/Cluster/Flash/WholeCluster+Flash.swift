@@ -1,4 +1,4 @@
-// Moves values to the nodes' disks, and makes those disks misbehave. The checks are the usual ones:
+// Moves values to the nodes' disks, and makes those disks misbehave. The usual checks apply:
 // to the observer, a value that a disk has lost is an evicted item.
 import DataPlane
 import Primitives
@@ -62,8 +62,14 @@ extension WholeCluster {
     }
 
     /// Delivers what the disk has at the end of a read.
-    mutating func finish(_ read: FlashRead, at address: LoopAddress) {
+    mutating func finish(_ read: FlashRead, at address: LoopAddress) throws(Finding) {
         guard let flash = nodes[address.machine].flash else { return }
+        if !isAtPeace, process(address) != nil, disks.chance(permille: 15) {
+            // The key is flushed, and the read ends at about the time when its shard learns that.
+            world.coverage.add(.flushesDuringReads)
+            world.schedule(.flashRead(address, read), after: disks.within(2_000_000...40_000_000))
+            return try flush(String(decoding: read.key, as: UTF8.self), at: address.machine)
+        }
         if !isAtPeace, disks.chance(permille: 30) {
             // The log comes round while the read is under way.
             let other = Array(flash.bytes.reversed().prefix(flash.bytes.count / 3))
@@ -74,6 +80,27 @@ extension WholeCluster {
         world.coverage.add(read.ticket == nil ? .valuesLoaded : .valuesRead)
         if result.value == nil { world.coverage.add(.valuesLost) }
         put(.mail(.values([result])), address)
+    }
+
+    /// Gives a loop the results of its reads, and checks that they change no item and revive none.
+    func take(_ results: [FlashResult], _ loop: ClusterLoop) throws(Finding) {
+        let now = clock(of: loop.address.machine)
+        func item(_ key: [UInt8]) -> ShardItem? {
+            let hash = KeyHash(of: key.span.bytes)
+            return loop.shard(of: hash).item(key, hash, at: now)
+        }
+        let before = results.map { item($0.read.key) }
+        loop.router.handleMail(.values(results))
+        for (result, old) in zip(results, before) {
+            // An item counts as missing once the log has passed its value, which may still arrive.
+            let isPassed = loop.host.memory.flash?.log.contains(result.read.place) == false
+            guard let new = item(result.read.key), old != nil || !isPassed,
+                new.version != old?.version || new.value != old?.value
+            else { continue }
+            throw Finding(
+                "a read from flash changes no item",
+                "m\(loop.address.machine) has \(new), and had \(String(describing: old))")
+        }
     }
 
     private mutating func noteFlashLosses(on machine: Int) {
