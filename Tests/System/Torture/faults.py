@@ -1,4 +1,4 @@
-"""Faults of the nodes. Each lasts a while and is then undone; nothing else is done to heal it."""
+"""Faults of the nodes. Each lasts a while and is then undone; only a full disk needs an operator."""
 
 import os
 import random
@@ -114,6 +114,11 @@ def fill_disk(world: World, draw: random.Random) -> Iterator[str]:
             pass
     yield f"n{number}'s disk is full"
     filler.unlink()
+    # A node that has found its disk full does not vote until its operator restarts it.
+    if not world.nodes[number].verb("raft")["has_disk"]:
+        with world.paused(number):
+            done = subprocess.run(world.command(number, "restart"), capture_output=True, timeout=120, check=False)
+        assert done.returncode == 0, done.stdout + done.stderr
 
 
 def split(world: World, draw: random.Random) -> Iterator[str]:

@@ -13,6 +13,7 @@ from faults import APART, FAULTS
 from guards import Guard, check_fences, check_locks
 from history import Operation
 from kept_items import MEMORY_FILE_FAULTS, SAVE_TO_FAULTS, Witnesses
+from violations import Kind, Violation
 from world import World
 
 #: Faults in one chapter: its keys are judged together, and forgotten.
@@ -57,6 +58,8 @@ class Torture(Driver):
                     for client in clients + guards:
                         client.start()
                     self.torment(world, clients, witnesses)
+                    dead = [client.name for client in clients + guards if not client.is_alive()]
+                    self.violations += [Violation(Kind.DEATH, name, "it has ended by itself", []) for name in dead]
             finally:
                 for client in clients + guards:
                     client.is_over = True
@@ -118,7 +121,7 @@ class Torture(Driver):
         chapter = clients[0].chapter
         for client in clients:
             client.chapter += 1
-        while any(client.working_on <= chapter for client in clients):
+        while any(client.working_on <= chapter and client.is_alive() for client in clients):
             time.sleep(0.01)
         self.judge(clients, chapter)
 
