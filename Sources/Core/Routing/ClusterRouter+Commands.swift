@@ -42,12 +42,13 @@ extension ClusterRouter {
         isChosen: Bool,
         for member: Int, of connection: ConnectionNumber, behind reply: inout ReplyBuffer
     ) {
-        if line.mustSend(before: member, isChosen: isChosen, of: connection) {
+        let isOrdered = replies.connections.find(connection)?.pointee.keys.isOrdered(hash) == true
+        if line.mustSend(before: member, isAlone: isChosen || isOrdered, of: connection) {
             sendGathered(behind: &reply)
         }
         guard let queue = replies.connections.find(connection) else { return }
         line.add(key, hash, verb, exptime: exptime, for: member, queue, at: reply.count)
-        (isGathering, line.isChosen) = (true, isChosen)
+        (isGathering, line.isChosen, line.isOrdered) = (true, isChosen, isOrdered)
     }
 
     /// Sends the batched keys to their owners; the hits are later merged in the order of the keys.

@@ -168,6 +168,17 @@ def test_a_connection_sees_what_it_wrote_though_it_was_not_told(trio: Cluster) -
             assert read(node) == value(b"new")
 
 
+def test_a_multi_get_sees_the_write_that_is_pipelined_before_it(trio: Cluster) -> None:
+    store(trio.nodes[0], b"start")
+    absent = " ".join(f"absent-{number}" for number in range(20)).encode()
+    with crowd(trio):
+        for number in range(12):
+            await_copies(trio, trio.owner(KEY))
+            text = b"piped-%d" % number
+            request = b"set %s 0 0 %d\r\n%s\r\nget %s %s\r\n" % (KEY.encode(), len(text), text, KEY.encode(), absent)
+            assert ask(trio.nodes[number % 3], request, b"END\r\n") == b"STORED\r\n" + value(text)
+
+
 def test_gets_through_a_copy_is_good_for_a_cas_at_the_owner(trio: Cluster) -> None:
     store(trio.nodes[0], b"one")
     owner = trio.owner(KEY)

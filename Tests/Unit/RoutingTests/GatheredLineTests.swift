@@ -85,4 +85,12 @@ import Testing
         bench.router.sendGathered(behind: &bench.reply)
         #expect(bench.requests(1).map(\.text) == ["gat 0 a\r\n", "gat 0 b\r\n"])
     }
+
+    @Test("a key that follows its own write goes alone, so that it can wait for that write")
+    func writtenKeyGoesAlone() {
+        let client = bench.connect()
+        bench.router.replies.connections.find(client)?.pointee.keys.markOrdered(bench.hash("c"))
+        retrieve([("a", 1), ("b", 1), ("c", 1), ("d", 1)], own: [:], of: client)
+        #expect(bench.requests(1).map(\.text) == ["get a b\r\n", "get c\r\n", "get d\r\n"])
+    }
 }

@@ -195,14 +195,4 @@ final class TestedQueue {
         keys.forget()
         #expect(!keys.mayWait(for: other) && !keys.mayWait(for: lost))
     }
-
-    @Test func aLineBehindAChangeIsOrdered() {
-        var keys = WaitingKeys()
-        keys.beginLine()
-        #expect(keys.isLineUnordered)
-        keys.endLine(isIdle: true)
-        keys.markOrdered(lost)
-        keys.beginLine()
-        #expect(!keys.isLineUnordered && keys.isOrdered(lost) && !keys.isOrdered(other))
-    }
 }

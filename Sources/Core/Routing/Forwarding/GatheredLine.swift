@@ -74,6 +74,8 @@ struct GatheredLine: ~Copyable {
     private var changes = false
     /// True if the line holds one chosen key, which travels alone so that it can be sent again.
     var isChosen = false
+    /// True if the line holds one key that the connection has a pending write of.
+    var isOrdered = false
     /// The order in which the client listed the keys.
     private var order = GatheredOrder()
 
@@ -91,14 +93,14 @@ struct GatheredLine: ~Copyable {
 
     /// Returns true if the keys gathered so far must be sent before another is added.
     ///
-    /// A chosen key travels alone, because it may have to go to a backup node. So does each key of
-    /// a `gat` or `gats`, because only single-key commands can wait for an invalidation at the
-    /// owner. The gathered keys may also be left over from a connection that closed in the middle
-    /// of a command.
-    func mustSend(before member: Int, isChosen: Bool, of next: ConnectionNumber) -> Bool {
+    /// A chosen key travels alone, because it may have to go to a backup node. So do each key of a
+    /// `gat` or `gats` and a key that follows its own write, because only single-key commands can
+    /// wait for an invalidation at the owner. The gathered keys may also be left over from a
+    /// connection that closed in the middle of a command.
+    func mustSend(before member: Int, isAlone: Bool, of next: ConnectionNumber) -> Bool {
         connection != nil
-            && (changes && texts[member].keyCount > 0 || connection != next || isChosen
-                || self.isChosen)
+            && (changes && texts[member].keyCount > 0 || connection != next || isAlone
+                || isChosen || isOrdered)
     }
 
     /// Adds a key to the batch that is sent to its owner at the end of the command line.
@@ -144,7 +146,7 @@ struct GatheredLine: ~Copyable {
             var command = PeerCommand(
                 changes ? .gat : .get, texts[member].hash, changes ? .close : .nothing)
             command.isChosen = isChosen
-            let isUnordered = !changes && queue.pointee.keys.isLineUnordered
+            let isUnordered = !changes && !isOrdered
             forwarder.recordKey(command, queue, isUnordered: isUnordered)
             let keyCount = texts[member].keyCount
             let request = PendingRequest(

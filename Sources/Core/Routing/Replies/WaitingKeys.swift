@@ -18,8 +18,6 @@ struct WaitingKeys {
     ///
     /// The set must not be cleared during that time, because those keys have yet to be sent.
     private(set) var isInLine = false
-    /// True if no write was pending when the current multi-key read began, so it needs no ordering.
-    private(set) var isLineUnordered = false
     /// The key of the oldest pending command, if it was sent on an idle connection.
     ///
     /// `isFollowed` is true once another command on that key has been sent.
@@ -68,10 +66,7 @@ struct WaitingKeys {
     func isFollowed(_ hash: KeyHash) -> Bool { first.isFollowed && first.hash == hash }
 
     /// Starts gathering the keys of a multi-key command.
-    mutating func beginLine() {
-        if !isInLine { isLineUnordered = !hasOrdered }
-        isInLine = true
-    }
+    mutating func beginLine() { isInLine = true }
 
     /// Finishes gathering keys, and clears the set if `isIdle` says that nothing is pending.
     mutating func endLine(isIdle: Bool) {
