@@ -27,7 +27,7 @@ SETTLE_LOAD = Load(depth=16)
 # name: (load, the highest ratio ours / memcached that counts as reached)
 CASES = {
     "depth1": (Load(), 0.80),
-    "depth16": (Load(depth=16), 0.14),
+    "depth16": (Load(depth=16), 0.40),
     "mget50": (Load(keys_per_get=50), 0.25),
     "sets16": (Load(depth=16, write_percent=100), 0.40),
     "mg16": (Load(depth=16, protocol="meta"), 0.40),
@@ -123,8 +123,7 @@ def main():
         generator runs on another core, with 50 connections. Figures are medians of {options.pairs} alternating pairs
         of {options.seconds:g} s, each with new servers. [side_by_side.md](side_by_side.md) has rates and latencies.""",
         text,
-        """The targets were set against memcached 1.6.18, which is much slower with pipelined `get` commands than
-        current releases.""",
+        "The targets are for memcached 1.6.45.",
     ])
     finish("cpu_per_request", options, results, all(r["passed"] for r in results))
 
