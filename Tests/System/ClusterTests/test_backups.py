@@ -9,7 +9,8 @@ from contextlib import contextmanager
 import pytest
 
 from blackbox.cluster import Cluster, Node, run_kiln
-from blackbox.servers import Server
+from blackbox.restarting import InstalledCluster, refusal
+from blackbox.servers import Server, kiln_binary
 from blackbox.waiting import wait_until
 from test_hiccups import paused
 from test_upgrade import use_previous_release
@@ -251,3 +252,17 @@ def test_backups_wait_until_every_member_has_them(monkeypatch):
         cluster.await_ring(3)
         result = backup(cluster.nodes[0], "a*")
         assert result.returncode != 0 and "older release" in result.stderr
+
+
+def test_a_restart_into_the_previous_release_is_refused_while_there_are_backups(tmp_path):
+    # The check of the previous release does not return its settings.
+    previous = tmp_path / "previous"
+    previous.write_text(f'#!/bin/sh\n{kiln_binary()} "$@" | grep -vx kiln-heir-settings\n')
+    previous.chmod(0o755)
+    with InstalledCluster([1, 1]) as cluster:
+        node = cluster.nodes[1]
+        assert backup(node, "session:*", "--wait").returncode == 0
+        fill(node, SESSIONS)
+        node.install(previous)
+        assert "cannot run in a cluster that has backups" in refusal(node)
+        assert missing(node, SESSIONS) == []

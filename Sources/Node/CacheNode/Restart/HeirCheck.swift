@@ -103,6 +103,11 @@ public enum HeirCheck {
             }
             return Heir(plan: plan, settings: settings)
         }
+        if let feature = shared.topology?.newFeature {
+            throw RestartFailure(
+                "\(program.path) is an older release, which cannot run in a cluster that \(feature)"
+            )
+        }
         guard let stream = streams.first else { return Heir(plan: plan, settings: nil) }
         throw RestartFailure(
             "\(program.path) is an older release, which would find the pipe \(stream.path) empty;"
@@ -185,6 +190,15 @@ public enum HeirCheck {
     }
 
     private static let noFile = "cannot create a file for the check"
+}
+
+extension Topology {
+    /// Describes what the previous release cannot read in this table; nil if there is nothing.
+    fileprivate var newFeature: String? {
+        if !ring.backups.isEmpty { return "has backups; remove them with `kiln backup --remove`" }
+        let hasVariant = function.rules.contains(where: \.hash.isVariant)
+        return hasVariant ? "follows a hash for keys that are not ASCII" : nil
+    }
 }
 
 extension NodeConfiguration {
