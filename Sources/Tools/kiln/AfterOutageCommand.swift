@@ -2,15 +2,15 @@ public import ArgumentParser
 import Console
 public import Placement
 
-/// `kiln after-outage`: shows or changes which items are forgotten when a node's address was down.
+/// `kiln after-outage`: shows or changes which items are discarded when a node's address was down.
 struct AfterOutageCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "after-outage",
-        abstract: "Show or change which items are forgotten when a node's address was down.",
+        abstract: "Show or change which items are discarded when a node's address was down.",
         discussion: """
             Clients with a server list drop writes while an address is down. With auto, the \
-            cluster forgets the keys that it knows clients ask for there. With forget, it also \
-            forgets all keys whose address it does not know. With keep, it forgets nothing. A \
+            cluster discards the keys that it knows clients ask for there. With forget, it also \
+            discards all keys whose address it does not know. With keep, it discards nothing. A \
             change applies to all nodes, and requires a local connection or the admin right.
             """)
 
