@@ -27,7 +27,6 @@ public struct RoutingTable: Sendable {
     struct Record: Equatable, Sendable {
         @usableFromInline var minVersion: Version
         @usableFromInline var epoch: UInt32
-        @usableFromInline var replicaCount: UInt16
         /// True if this node got the arc in a hand-off and is waiting for the previous owner's last
         /// writes.
         @usableFromInline var isAwaited: Bool
@@ -63,7 +62,7 @@ public struct RoutingTable: Sendable {
     let ranges: RangeMap
     @usableFromInline let records: [Record]
     let marks: [ArcMark]
-    @usableFromInline let replicaLists: [[Int]]
+    let replicaLists: [[Int]]
     /// The indices of arcs with replicas, in ascending order.
     public let replicatedArcs: [Int]
 
@@ -95,7 +94,6 @@ public struct RoutingTable: Sendable {
             let past = topology.records[topology.records.index(covering: layout.marks[index])]
             return Record(
                 minVersion: past.minVersion, epoch: UInt32(past.epoch),
-                replicaCount: UInt16(layout.replicas[index].count),
                 isAwaited: awaitedArcs.contains(index))
         }
         replicaLists = layout.replicas
@@ -146,17 +144,6 @@ public struct RoutingTable: Sendable {
     /// Returns the epoch in which the arc got its current owner.
     @inlinable
     public func arcEpoch(_ route: Route) -> UInt64 { UInt64(records[Int(route.arc)].epoch) }
-
-    /// Returns the number of members that hold replicas of the arc, excluding the owner.
-    @inlinable
-    public func replicaCount(_ route: Route) -> Int { Int(records[Int(route.arc)].replicaCount) }
-
-    /// Returns the member that holds replica `number` of the arc, as an index into the topology's
-    /// members.
-    @inlinable
-    public func replica(_ number: Int, _ route: Route) -> Int {
-        replicaLists[Int(route.arc)][number]
-    }
 
     /// Returns the members that hold replicas of the arc, as indices into the topology's members.
     public func replicas(ofArc index: Int) -> [Int] { replicaLists[index] }

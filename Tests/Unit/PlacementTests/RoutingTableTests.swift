@@ -143,11 +143,9 @@ func replicas() throws {
     ])
     let table = try topology.table
     let route = table.route(at: point.position)
-    #expect(table.replicaCount(route) == 2)
-    #expect((0..<2).map { table.replica($0, route) }.sorted() == others)
+    #expect(table.replicas(ofArc: Int(route.arc)).sorted() == others)
     #expect(table.route(at: before.position &+ 1) == route)
-    #expect(table.replicaCount(table.route(at: before.position)) == 0)
-    #expect(table.replicaCount(table.route(at: point.position &+ 1)) == 0)
+    #expect(table.replicatedArcs == [Int(route.arc)])
 }
 
 @Test("ranges have owners by their boundaries' hashes, and overrides may split them")
