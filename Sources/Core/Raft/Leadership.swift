@@ -17,13 +17,6 @@ extension RaftInstance {
 
         /// The number of the latest heartbeat round.
         var round: UInt64 = 0
-        /// The start times of the most recent heartbeat rounds, oldest first.
-        var roundStarts: [Instant] = []
-        /// The number of heartbeat rounds whose start times are kept for computing the lease.
-        ///
-        /// This covers a full lease if rounds are at least 4 ms apart. Forgetting a round is safe,
-        /// because it only shortens the lease.
-        static let roundLimit = 64
         var heartbeatDue: Instant
 
         /// The reads waiting for a heartbeat round to confirm that this server is still the leader.
@@ -31,21 +24,9 @@ extension RaftInstance {
 
         /// The leadership transfer in progress.
         var transfer: Transfer?
-        /// True once this leader has asked another member to start an election.
-        ///
-        /// That election may start at any later time, so the leader cannot rely on its lease for
-        /// the rest of the term.
-        var isLeaseVoid = false
 
         func position(of peer: NodeID) -> Int? {
             peers.firstIndex { $0.id == peer }
-        }
-
-        /// Returns the start time of heartbeat round `wanted`, or nil if it is not recorded.
-        func start(of wanted: UInt64) -> Instant? {
-            let oldest = round + 1 - UInt64(roundStarts.count)
-            guard wanted >= oldest, wanted <= round else { return nil }
-            return roundStarts[Int(wanted - oldest)]
         }
     }
 

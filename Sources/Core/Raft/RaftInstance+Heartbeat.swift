@@ -1,7 +1,7 @@
 // Heartbeat rounds suppress elections, tell a leader that it still has a majority (check-quorum,
-// dissertation 6.2), confirm reads, and renew the leader's lease.
+// dissertation 6.2) and confirm reads.
 
-public import Primitives
+import Primitives
 
 extension RaftInstance {
     mutating func heartbeatIfDue(at now: Instant, _ effects: inout [Effect]) {
@@ -13,8 +13,6 @@ extension RaftInstance {
     mutating func beginRound(at now: Instant, _ effects: inout [Effect]) {
         guard var leading = leadership else { return }
         leading.round += 1
-        leading.roundStarts.append(now)
-        if leading.roundStarts.count > Leadership.roundLimit { leading.roundStarts.removeFirst() }
         leading.heartbeatDue = now.advanced(by: settings.heartbeatInterval)
         for peer in leading.peers {
             let commit = min(commitIndex, peer.match)
@@ -68,17 +66,5 @@ extension RaftInstance {
         }
         guard let reached, now >= reached.advanced(by: settings.loyalty) else { return }
         becomeFollower(in: term, leader: nil, at: now, &effects)
-    }
-
-    /// The time at which the leader's lease expires, or nil if this server has no lease.
-    ///
-    /// The lease is measured from the sending of the last heartbeat round that a majority answered.
-    /// Each voter that answered refuses other candidates for the minimum election timeout, measured
-    /// on its own clock (dissertation 6.4.1).
-    public var leaseEnd: Instant? {
-        guard let leading = leadership, !leading.isLeaseVoid,
-            let start = leading.start(of: confirmedRound)
-        else { return nil }
-        return start.advanced(by: settings.lease)
     }
 }

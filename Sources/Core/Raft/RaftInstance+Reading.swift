@@ -30,9 +30,6 @@ extension RaftInstance {
         else { return refuse(asker, .notLeader, &effects) }
         guard waiting < settings.readLimit else { return refuse(asker, .busy, &effects) }
         let knowsCommits = commitIndex >= firstIndex
-        if settings.readsByLease, knowsCommits, let leaseEnd, now < leaseEnd {
-            return grant(asker, commitIndex, at: now, &effects)
-        }
         let isRoundUnderWay = confirmedRound < round
         leadership?.reads.append(
             PendingRead(

@@ -20,7 +20,6 @@ extension RaftInstance {
             leading.peers[position].match == log.lastIndex
         else { return }
         leadership?.transfer?.isTold = true
-        leadership?.isLeaseVoid = true
         send(.timeoutNow, to: node, &effects)
     }
 

@@ -144,8 +144,7 @@ public struct RaftInstance: Sendable {
     var askAgainDeadline: Instant
     /// The time until which this server refuses to vote, because it recently heard from the leader.
     ///
-    /// It is also set at startup. The server may have answered a heartbeat just before restarting,
-    /// and the leader's lease relies on that answer.
+    /// It is also set at startup, because the server may have heard from the leader just before.
     var loyalUntil: Instant
     /// A snapshot that is being received.
     var incoming: IncomingSnapshot?

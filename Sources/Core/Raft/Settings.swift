@@ -18,18 +18,8 @@ extension RaftInstance {
         /// timeout is randomized each time, so that servers rarely start at once (section 5.2).
         ///
         /// The lower bound also sets how long a voter refuses other candidates after hearing from
-        /// the leader, how long a leader stays in office without a majority, and the length of its
-        /// lease.
+        /// the leader, and how long a leader stays in office without a majority.
         public var electionMilliseconds = 300...600
-
-        /// The maximum clock drift, in thousandths.
-        public var clockDriftPerMille = 10
-
-        /// True if the leader may answer reads while its lease is valid, without asking a majority.
-        ///
-        /// This is off by default, because it is safe only if clock drift stays within
-        /// ``clockDriftPerMille``.
-        public var readsByLease = false
 
         /// True if this server may vote and start an election.
         ///
@@ -94,7 +84,6 @@ extension RaftInstance {
             try Self.check(
                 "electionMilliseconds.upperBound", election.upperBound,
                 election.lowerBound...100_000)
-            try Self.check("clockDriftPerMille", clockDriftPerMille, 0...200)
             try Self.check("payloadLimitBytes", payloadLimitBytes, 1...WireLimits.payloadBytes)
             try Self.check(
                 "uncommittedLimitBytes", uncommittedLimitBytes, payloadLimitBytes + 16...1 << 30)
@@ -120,20 +109,6 @@ extension RaftInstance {
 
         /// The time after hearing from a leader during which a voter refuses other candidates.
         var loyalty: Duration { .milliseconds(electionMilliseconds.lowerBound) }
-
-        /// The duration of a leader's lease, measured from when it sent the heartbeats that a
-        /// majority answered.
-        ///
-        /// A voter refuses other candidates for ``loyalty`` after it receives such a heartbeat, so
-        /// its period starts later than the lease. In the worst case, the voters' clocks run fast
-        /// and the leader's runs slow, each by the drift bound. The extra 5 ms cover the time
-        /// between reading the clock and answering.
-        var lease: Duration {
-            let nanoseconds =
-                loyalty.wholeNanoseconds / Int64(1_000 + clockDriftPerMille)
-                * Int64(1_000 - clockDriftPerMille)
-            return .nanoseconds(nanoseconds) - .milliseconds(5)
-        }
 
         /// The time after which an unanswered chunk of a snapshot is sent again.
         var chunkTimeout: Duration { .milliseconds(4 * heartbeatMilliseconds) }

@@ -133,9 +133,9 @@ import Testing
                 let early = reads.floor()
                 try reads.wrote(4, floor: early)
                 // A read that began before the write was acknowledged may still miss the write.
-                try reads.read(3, floor: early, how: "read")
-                try reads.read(4, floor: reads.floor(), how: "read")
-                try reads.read(3, floor: reads.floor(), how: "read")
+                try reads.read(3, floor: early)
+                try reads.read(4, floor: reads.floor())
+                try reads.read(3, floor: reads.floor())
             } == "linearizable reads")
         #expect(
             property { () throws(Finding) in

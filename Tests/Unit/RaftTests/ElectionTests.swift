@@ -204,8 +204,7 @@ import Testing
         }
     }
 
-    /// A server may have answered a heartbeat just before it restarted, and the leader's lease
-    /// relies on it not voting.
+    /// A server may have heard from the leader just before it restarted.
     @Test func aRestartedServerIsLoyalForAnElectionTimeout() throws {
         var instance = try lone(1, of: 3)
         var disk = RaftInstance.PersistedState.founding(voters: voters(3))

@@ -78,7 +78,6 @@ struct Scenario: Scripted {
             case (_, "voters"), (_, "learners"), (_, "term"), (_, "vote"), (_, "log"),
                 (_, "snapshots-every"):
                 option = word
-            case (_, "leases"): settings.readsByLease = true
             case (_, "new"): state.snapshot = RaftInstance.Snapshot()
             case ("voters", _): voters.append(try ScenarioWords.id(word))
             case ("learners", _): learners.append(try ScenarioWords.id(word))

@@ -141,9 +141,8 @@ extension RaftCluster {
                 "a read waits for what it must see",
                 "\(nodes[index].id) answers at \(applied) a read for \(place)")
         }
-        let how = settings.readsByLease ? "lease read" : "ReadIndex read"
-        try reads.read(applied, floor: operation.floor, how: how)
-        world.coverage.add(settings.readsByLease ? .leaseReads : .readIndexReads)
+        try reads.read(applied, floor: operation.floor)
+        world.coverage.add(.readIndexReads)
         finish(ticket, isAnswered: true)
     }
 

@@ -42,7 +42,7 @@ extension RaftCluster {
         }
     }
 
-    /// Checks that restarted voters elect nobody while the old leader's lease may still run.
+    /// Checks that restarted voters elect nobody for an election timeout.
     ///
     /// The clients must have stopped, so that the waiting candidate's log is up to date.
     mutating func restartedVotersStayLoyal() throws(Finding) {
@@ -55,10 +55,10 @@ extension RaftCluster {
         try run(until: world.now + 700_000_000)
         setCut(of: [before], from: restarting, by: 1)
         for index in restarting { stop(index, losingPower: false, forHowLong: 1_000_000) }
-        // A lease lasts nearly 300 ms from a heartbeat, which is at most 50 ms old.
+        // The shortest election timeout is 300 ms.
         try run(until: world.now + 200_000_000)
         guard !nodes[candidate].leads else {
-            throw Finding("a lease outlasts restarts of voters", "\(nodes[candidate].id) leads")
+            throw Finding("restarted voters wait for the leader", "\(nodes[candidate].id) leads")
         }
         setCut(of: [before], from: voters, by: -1)
     }

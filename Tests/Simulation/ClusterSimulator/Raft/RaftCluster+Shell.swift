@@ -13,7 +13,6 @@ extension RaftCluster {
         nodes[index].instance?.step(input, at: now, effects: &effects)
         let after = nodes[index].glance
         let leads = before.leads && after.leads && before.term == after.term
-        try judgeLease(of: index, after: effects, at: now)
         if case .received(let message, _) = input, case .snapshotChunk(let chunk) = message.body {
             for case .restore(let own) in effects where own.configuration != chunk.configuration {
                 throw Finding("a snapshot brings its members", "\(nodes[index].id) has others")
@@ -33,30 +32,6 @@ extension RaftCluster {
         }
         try judge(index, after, isNewLeader: after.leads && !leads)
         try drain(index)
-    }
-
-    /// Checks that a leader's lease ends before the voters' promise not to elect another does.
-    private mutating func judgeLease(
-        of index: Int, after effects: [RaftInstance.Effect], at now: Instant
-    ) throws(Finding) {
-        var isHandingOver = false
-        for effect in effects {
-            switch effect {
-            case .send(let message, _), .sendAtOnce(let message, _):
-                if case .heartbeat = message.body { nodes[index].lastHeartbeat = now }
-                if case .timeoutNow = message.body { isHandingOver = true }
-            default: break
-            }
-        }
-        guard let end = nodes[index].instance?.leaseEnd else { return }
-        guard !isHandingOver else {
-            throw Finding("a transfer ends the lease", "\(nodes[index].id) keeps it")
-        }
-        let promise = Duration.milliseconds(settings.electionMilliseconds.lowerBound)
-        let hasOtherVoters = nodes[index].instance?.configuration.voters != [nodes[index].id]
-        if hasOtherVoters, end > nodes[index].lastHeartbeat.advanced(by: promise) {
-            throw Finding("a lease counts from a heartbeat", "\(nodes[index].id) has a longer one")
-        }
     }
 
     /// Checks the invariants of a server after each step.

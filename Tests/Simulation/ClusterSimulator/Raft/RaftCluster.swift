@@ -54,13 +54,9 @@ struct RaftCluster {
         seeds = SeededGenerator(seed: options.seed, purpose: 6)
         let count = options.nodes + Self.spareMachines
         world = World(machines: count, seed: options.seed, isTraced: options.isTraced)
-        // Leases assume bounded clock drift, which a leap would violate.
-        let leases = settings.readsByLease
         // Raft servers use streams and numeric addresses, and have no items.
         let exempt: [Disturbance] = [.datagramBlock, .blindness, .restartWithItems]
-        let kinds = Disturbance.allCases.filter { kind in
-            !exempt.contains(kind) && (!leases || kind != .clockLeap)
-        }
+        let kinds = Disturbance.allCases.filter { !exempt.contains($0) }
         plan = FaultPlan(kinds: kinds, random: SeededGenerator(seed: options.seed, purpose: 7))
         for index in 0..<count {
             let machine = Machine(clock: Machine.anyClock(at: 0, &havoc))
@@ -73,7 +69,6 @@ struct RaftCluster {
     /// Returns random per-seed limits, small enough that each is reached within seconds.
     private static func drawSettings(_ draw: inout SeededGenerator) -> RaftInstance.Settings {
         var settings = RaftInstance.Settings()
-        settings.readsByLease = draw.chance(permille: 500)
         settings.snapshotThresholdEntries = Int(draw.within(50...600))
         settings.keptEntries = Int(draw.within(1...100))
         settings.chunkBytes = Int(draw.within(100...1_000))

@@ -40,8 +40,6 @@ struct RaftNode {
     var highestCommit: UInt64 = 0
     /// Answers to the first reads of a process, by sequence number, which a later process gets too.
     var earlyAnswers: [UInt64: (session: UInt64, packet: RaftPacket)] = [:]
-    /// The time on the server's clock at which it last sent a heartbeat.
-    var lastHeartbeat = Instant(nanoseconds: 0)
 
     init(id: NodeID, machine: Machine, segmentLimit: Int) {
         self.id = id

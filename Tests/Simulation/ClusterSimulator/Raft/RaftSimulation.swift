@@ -20,12 +20,11 @@ enum RaftSimulation {
             try cluster.makePeace()
             try cluster.run(until: cluster.world.now + recovery)
             try cluster.judgeRecovery()
-            // The drills' deadlines do not hold with unbounded clock drift.
-            if !cluster.has(.driftBeyondBound) { try cluster.drill() }
+            try cluster.drill()
             cluster.clients.areStopped = true
             try cluster.run(until: cluster.world.now + settling)
             try cluster.judgeAgreement()
-            if cluster.nodes.count > 2, options.nodes > 2, !cluster.has(.driftBeyondBound) {
+            if cluster.nodes.count > 2, options.nodes > 2 {
                 try cluster.memberReturns()
                 try cluster.restartedVotersStayLoyal()
             }

@@ -21,11 +21,11 @@ struct ReadLedger {
     }
 
     /// Checks a read that started at `floor` and saw the state after entry `index`.
-    mutating func read(_ index: UInt64, floor: UInt64, how: String) throws(Finding) {
+    mutating func read(_ index: UInt64, floor: UInt64) throws(Finding) {
         guard index >= floor else {
             throw Finding(
                 "linearizable reads",
-                "a \(how) saw entry \(index) after \(floor) had been answered")
+                "a read saw entry \(index) after \(floor) had been answered")
         }
         answered = max(answered, index)
     }

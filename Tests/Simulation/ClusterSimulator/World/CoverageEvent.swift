@@ -14,7 +14,7 @@ public enum CoverageEvent: Int, CaseIterable, Sendable {
     case syncs, lostWrites, tornWrites, corruptFilesRefused
     // Raft.
     case preVotes, elections, leaders, stepDowns, appends, rejections, truncations, commits
-    case proposals, proposalsForwarded, writesAnswered, readIndexReads, leaseReads, readsRefused
+    case proposals, proposalsForwarded, writesAnswered, readIndexReads, readsRefused
     case membershipChanges, learnersAdded, votersRemoved, leadershipTransfers
     case snapshotsTaken, snapshotsInstalled, snapshotChunks
     // SWIM.
@@ -95,7 +95,7 @@ extension CoverageEvent {
         .syncs, .lostWrites, .tornWrites, .corruptFilesRefused, .preVotes, .elections, .leaders,
         .stepDowns,
         .appends, .rejections, .truncations, .commits, .operations, .proposals,
-        .proposalsForwarded, .writesAnswered, .readIndexReads, .leaseReads, .readsRefused,
+        .proposalsForwarded, .writesAnswered, .readIndexReads, .readsRefused,
         .membershipChanges, .learnersAdded, .votersRemoved, .leadershipTransfers, .snapshotsTaken,
         .snapshotsInstalled, .snapshotChunks, .messagesEncoded,
     ]

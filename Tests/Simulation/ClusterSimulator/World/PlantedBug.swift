@@ -48,10 +48,6 @@ public enum PlantedBug: String, CaseIterable, Sendable {
     /// An entry's bytes change on the way.
     case entryChangesOnTheWay
 
-    // Raft: time.
-    /// Clocks drift by up to 30%, far beyond the bound that leases assume.
-    case driftBeyondBound
-
     // SWIM.
     /// Membership updates are not piggybacked on pings and gossip.
     case newsNotSpread
