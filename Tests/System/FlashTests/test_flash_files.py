@@ -101,6 +101,10 @@ def test_ext_path_turns_flash_on_and_statistics_follow_the_values(tmp_path: Path
         assert samples["memcached_extstore_bytes_limit"] == numbers["extstore_limit_maxbytes"] == (64 << 20) - 4096
         assert samples["kiln_flash_misses_total"] == 0
         assert WARNING not in findings(node)
+        with node.connect() as client:
+            assert client.ask_line(b"stats reset\r\n") == b"RESET"
+        after = node.statistics()
+        assert (after["get_extstore"], int(after["extstore_objects_read"])) == ("0", len(KEYS))
 
 
 def test_the_oldest_values_are_evicted_when_the_log_wraps(tmp_path: Path) -> None:

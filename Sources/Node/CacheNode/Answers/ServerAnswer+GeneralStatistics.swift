@@ -19,7 +19,8 @@ extension ServerAnswer {
         appendNode(totals)
         appendCrawlerAndLog(totals)
         appendItems(totals.store)
-        for (name, value) in FlashReport(of: shared)?.statistics ?? [] {
+        let reset = shared.baseline.withLock { $0.flash }
+        for (name, value) in FlashReport(of: shared)?.statistics(since: reset) ?? [] {
             text.appendStatistic(name, value)
         }
         appendOwn(totals)

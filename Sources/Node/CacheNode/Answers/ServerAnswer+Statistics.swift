@@ -14,6 +14,7 @@ struct StatisticsBaseline: Sendable {
     var totals = NodeTotals()
     /// The latency histograms, indexed by ``CommandGroup``; empty before the first reset.
     var latencies: [[UInt64]] = []
+    var flash: FlashReport?
 }
 
 extension ServerAnswer {
@@ -203,7 +204,9 @@ extension NodeShared {
         let latencies = CommandGroup.allCases.map {
             LatencySummary(of: $0, in: self, since: []).counts
         }
-        baseline.withLock { $0 = StatisticsBaseline(totals: totals, latencies: latencies) }
+        let reset = StatisticsBaseline(
+            totals: totals, latencies: latencies, flash: FlashReport(of: self))
+        baseline.withLock { $0 = reset }
         watchers.resetCounts()
         crawler.resetCounts()
         prefixes.removeAll()

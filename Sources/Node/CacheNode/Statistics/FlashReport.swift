@@ -20,15 +20,30 @@ struct FlashReport {
         }
     }
 
-    /// The lines that `stats` prints.
-    ///
-    /// Those that are always 0 are there for tools that require them.
-    var statistics: [(StaticString, UInt64)] {
+    /// The counters of clients' reads, which `stats reset` resets as in memcached.
+    var readCounters: [(name: StaticString, count: UInt64)] {
         [
             ("get_extstore", counts.readValues + counts.lostValues),
             ("get_aborted_extstore", counts.refusedReads), ("get_oom_extstore", 0),
             ("recache_from_extstore", promotions), ("miss_from_extstore", counts.lostValues),
-            ("badcrc_from_extstore", counts.damagedValues), ("extstore_compact_lost", 0),
+            ("badcrc_from_extstore", counts.damagedValues),
+        ]
+    }
+
+    /// Returns the lines that `stats` prints, given the report at the last `stats reset`.
+    ///
+    /// Those that are always 0 are there for tools that require them.
+    func statistics(since reset: FlashReport?) -> [(StaticString, UInt64)] {
+        let before = reset?.readCounters
+        let reads: [(StaticString, UInt64)] = readCounters.enumerated().map { index, counter in
+            (counter.name, counter.count &- (before?[index].count ?? 0))
+        }
+        return reads + fileStatistics
+    }
+
+    private var fileStatistics: [(StaticString, UInt64)] {
+        [
+            ("extstore_compact_lost", 0),
             ("extstore_compact_rescues", 0), ("extstore_compact_skipped", 0),
             ("extstore_page_allocs", 0), ("extstore_page_evictions", 0),
             ("extstore_page_reclaims", 0),
