@@ -251,8 +251,8 @@ struct ClusterOptions: ParsableArguments {
     @Option(
         help: ArgumentHelp(
             "How long a stopping node may spend handing its items to other nodes; 0"
-                + " skips the hand-off. (default: 10, and under systemd as long as items are"
-                + " moving)", valueName: "seconds"))
+                + " skips the hand-off. If unset under systemd, the node goes on while items move."
+                + " (default: 10)", valueName: "seconds"))
     var drainTimeout: Int?
 
     /// Rejects a `--cluster-key-file` value that is the key itself rather than a path, because
