@@ -95,7 +95,8 @@ public struct BackupSession {
             if waitingSeconds == nil ? isCurrent : isSteady {
                 return try ClusterReport(.backup, reply, server: server)
             }
-            if isCurrent && state.prefixes.isEmpty {
+            // The table of a node that has just started may be from before the backups.
+            if isCurrent && state.isMember && state.prefixes.isEmpty {
                 throw .refused(server: server.description, reply: "no key is backed up")
             }
             guard clock.now < end || protectedSince != nil else {
