@@ -103,6 +103,8 @@ struct ShardTable: Sendable {
     let file: MemoryFile?
     /// The device that takes evicted values, if any.
     let flash: FlashThreads?
+    /// True if the previous process had values on flash that this one cannot read.
+    let hasLostFlash: Bool
 
     /// Copies of other nodes' keys may take a twentieth of the memory.
     private static let copyPart = 20
@@ -120,6 +122,7 @@ struct ShardTable: Sendable {
         let geometry = shape.geometry
         segmentBytes = geometry.segmentBytes
         (self.file, self.flash) = (file, flash)
+        hasLostFlash = flash?.hasLostValues ?? file?.header.hasFlashLog ?? false
         if flash == nil { file?.header.leaveFlashLog() }
         var (segments, infos) = try Self.ranges(shape, file)
         kiln_prefer_huge_pages(

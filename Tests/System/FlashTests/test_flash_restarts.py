@@ -33,13 +33,13 @@ def assert_kept(node: Server, keys: list[bytes] = KEYS) -> None:
 def test_a_restart_in_place_keeps_values_until_the_file_changes(tmp_path: Path) -> None:
     with InstalledServer(tmp_path, "", "-m", str(flash.MEMORY), "-t", "2") as node, node.connect() as connection:
 
-        def restart_with(setting: str) -> None:
+        def loses_values_with(setting: str) -> bool:
             node.settings.write_text(setting)
-            restart(node)
+            return restart(node)["flash_lost"]
 
-        restart_with(f"flash = {tmp_path}/flash:64m")
+        assert not loses_values_with(f"flash = {tmp_path}/flash:64m")
         fill(node)
-        restart(node)
+        assert not restart(node)["flash_lost"]
         assert_kept(node, KEYS[:200])
         assert connection.get(KEYS[200]) == flash.value_of(KEYS[200])
 
@@ -48,7 +48,7 @@ def test_a_restart_in_place_keeps_values_until_the_file_changes(tmp_path: Path) 
         assert "not written by Kiln" in refusal(node)
         assert_kept(node, KEYS[201:300])
 
-        restart_with(f"flash = {tmp_path}/flash:48m")
+        assert loses_values_with(f"flash = {tmp_path}/flash:48m")
         assert (tmp_path / "flash").stat().st_size == 48 << 20
         assert "the values on flash are lost" in node.log()
         assert flash.missing(node, KEYS[300:]) == KEYS[300:]
@@ -61,7 +61,7 @@ def test_values_do_not_come_back_after_a_time_without_flash(tmp_path: Path) -> N
         fill(node)
         for settings, keys in (("", KEYS[:300]), (setting, KEYS[300:])):
             node.settings.write_text(settings)
-            restart(node)
+            assert restart(node)["flash_lost"] == (settings == "")
             assert flash.missing(node, keys) == keys
             assert flash.missing(node, REPLACED, 100) == []
         assert flash.number(node, "badcrc_from_extstore") == 0

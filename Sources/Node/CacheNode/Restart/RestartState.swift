@@ -22,6 +22,8 @@ struct RestartStatus {
     /// The number of those that had to be closed.
     var closedConnections = 0
     var items = HandoverRecord.Items.kept
+    /// True if the values on flash are lost, because the file or its size has changed.
+    var isFlashLost = false
     /// True if a cluster member's heir began to serve so late that the restart counts as a crash.
     var isLate = false
 
@@ -42,6 +44,7 @@ struct RestartStatus {
         json.add("connections", connections)
         json.add("closed_connections", closedConnections)
         json.add("items", items.word)
+        json.add("flash_lost", isFlashLost)
         json.add("late", isLate)
         json.add("executable", executable)
         return json

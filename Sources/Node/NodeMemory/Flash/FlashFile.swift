@@ -145,9 +145,14 @@ package struct FlashFile: Sendable {
         }
     }
 
+    /// Returns the log to which the references in a node's memory belong, if this file has it.
+    func continuedLog(of header: LastingHeader) -> FlashLog? {
+        identity.flatMap { header.flashLog(in: $0, capacity: capacity) }
+    }
+
     /// Returns the log to which the references in a node's memory belong, or begins a new one.
     func log(for header: LastingHeader, _ logger: Logger) -> FlashLog {
-        if let identity, let log = header.flashLog(in: identity, capacity: capacity) { return log }
+        if let log = continuedLog(of: header) { return log }
         if header.hasFlashLog { logger.notice("the values on flash are lost: \(path) has changed") }
         let identity = UInt64.random(in: 2 ... .max)
         let block = Self.allocateBlocks(bytes: Self.blockBytes)

@@ -39,10 +39,13 @@ package final class FlashThreads: FlashDevice {
     private let hasNewReads = Atomic(false)
     /// The position up to which the writer must write even small pieces.
     private let closed = Atomic<UInt64>(0)
+    /// True if the previous process had values in another file.
+    package let hasLostValues: Bool
 
     /// Continues the log that the references in `memory` belong to, or begins one.
     package init(_ file: FlashFile, for memory: MemoryFile, _ logger: Logger) throws(NodeError) {
         (self.file, self.memory, self.logger) = (file, memory, logger)
+        hasLostValues = memory.header.hasFlashLog && file.continuedLog(of: memory.header) == nil
         writer = try Wakeup(isPolled: true)
         reader = try Wakeup(isPolled: false)
         buffer = Mutex(FlashBuffer(file.log(for: memory.header, logger)))

@@ -12,7 +12,7 @@ public struct RestartReport: Report {
         let state, version: String
         let reason, items: String?
         let pauseMs, connections, closedConnections: Int?
-        let late, accounts: Bool?
+        let late, accounts, flashLost: Bool?
         let executable: String?
         let listeners: [Listener]?
     }
@@ -197,10 +197,17 @@ public struct RestartReport: Report {
     /// The harm that a member's restart has done to its cluster; nil if there is none.
     var harm: String? {
         if status.late == true { return "it came back so late that the cluster counted a crash" }
-        guard status.items == "lost" else { return nil }
+        guard status.items == "lost" else {
+            return status.flashLost == true ? "it came back without its values on flash" : nil
+        }
         guard status.closedConnections ?? 0 > 0 else { return "it came back without its items" }
         return "it closed connections and came back without its items (a cluster discards them if"
             + " clients may have dropped writes, unless `kiln after-outage` is keep)"
+    }
+
+    private var items: String {
+        let isPartial = status.flashLost == true && status.items != "lost"
+        return printable(status.items ?? "-") + (isPartial ? ", except the values on flash" : "")
     }
 
     /// The version, the pause and what was passed on, in one line.
@@ -208,7 +215,7 @@ public struct RestartReport: Report {
         """
         kiln \(printable(status.version)), paused \(status.pauseMs ?? 0) ms, \
         \(counted(status.connections ?? 0, "connection")) kept, \
-        \(status.closedConnections ?? 0) closed, items \(printable(status.items ?? "-"))
+        \(status.closedConnections ?? 0) closed, items \(items)
         """
     }
 
@@ -225,7 +232,7 @@ public struct RestartReport: Report {
                 ("listens on", addresses + login),
                 ("pause", "\(status.pauseMs ?? 0) ms\(remark)"),
                 ("connections", "\(kept) kept, \(closed) closed"),
-                ("items", printable(status.items ?? "-")),
+                ("items", items),
             ].filter { !$0.1.isEmpty }, to: 13)
     }
 }
