@@ -315,7 +315,7 @@ public struct HandOffSource: Sendable {
         let (start, countBefore) = (writer.count, message.keys.count)
         var keys = ChangedKeys()
         swap(&keys, &backlog.changed)
-        write(&keys, &store, &fills, at: now, until: end, &writer, &message)
+        write(&keys, mayWait: false, &store, &fills, at: now, until: end, &writer, &message)
         swap(&keys, &backlog.changed)
         backlog.noteSent(keys: message.keys.count - countBefore, bytes: writer.count - start)
     }
@@ -327,22 +327,25 @@ public struct HandOffSource: Sendable {
         guard !backlog.large.isEmpty else { return }
         var keys = ChangedKeys()
         swap(&keys, &backlog.large)
-        write(&keys, &store, &fills, at: now, until: end, &writer, &message)
+        write(&keys, mayWait: !isFinishing, &store, &fills, at: now, until: end, &writer, &message)
         swap(&keys, &backlog.large)
     }
 
     /// Writes the current state of as many of `keys` as fit in the message.
     private mutating func write(
-        _ keys: inout ChangedKeys, _ store: inout Store, _ fills: inout FillLeases,
+        _ keys: inout ChangedKeys, mayWait: Bool, _ store: inout Store, _ fills: inout FillLeases,
         at now: Instant, until end: Int, _ writer: inout ByteWriter, _ message: inout Sent
     ) {
         while let key = keys.next, hasRoom(after: writer.count, until: end) {
-            if store.awaitsValue(ofFirst: keys.all, at: now) { return message.awaitsFlash = true }
+            if store.awaitsValue(ofFirst: keys.all, mayWait: mayWait, at: now) {
+                return message.awaitsFlash = true
+            }
             let hash = KeyHash(of: key.span.bytes)
             if let item = store.find(key.span.bytes, hash: hash, at: now, notBefore: .lowest) {
                 // A large item gets a message of its own.
                 if elements.count > 0, writer.count + item.valueBytes.count > end { return }
                 write(item, hash, &fills, at: now, &writer)
+                if item.isLoaded { store.unload(key.span.bytes, hash: hash, at: now) }
             } else {
                 elements.append(removed: key, to: &writer)
             }

@@ -27,7 +27,7 @@ struct HandOffWriter {
         if attributes.clientCAS != 0 { fields.insert(.clientCAS) }
         if attributes.fence != 0 { fields.insert(.fence) }
         if lease != nil { fields.insert(.lease) }
-        if item.wasRead { fields.insert(.wasRead) }
+        if item.wasRead && !item.isLoaded { fields.insert(.wasRead) }
         writer.reserve(Self.headLimit + key.count + value.count)
         appendHead(
             .item, fields, attributes.state, key.count, value.count, attributes.version.value,

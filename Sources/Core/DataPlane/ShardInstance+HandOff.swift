@@ -231,9 +231,9 @@ extension ShardInstance {
         _ value: RawSpan, at now: Instant
     ) {
         do {
-            let item = try store.put(
-                key, hash: hash, value: value, attributes: attributes, at: now)
-            if element.wasRead { store.noteRead(item, at: now) }
+            try store.putCopy(
+                key, hash: hash, value: value, attributes: attributes, wasRead: element.wasRead,
+                at: now)
             if let lease = element.lease { fills.receive(hash, attributes.cas, lease, at: now) }
         } catch {
             // Any item already stored for this key is stale.

@@ -73,7 +73,7 @@ extension Store {
 
     /// Returns true if the first key's value is being read from flash, and then reads others too.
     mutating func awaitsValue(
-        ofFirst keys: @autoclosure () -> some Sequence<[UInt8]>, at now: Instant
+        ofFirst keys: @autoclosure () -> some Sequence<[UInt8]>, mayWait: Bool, at now: Instant
     ) -> Bool {
         guard flashDevice != nil else { return false }
         // Values that are read too far ahead would be evicted again before they are sent.
@@ -82,7 +82,7 @@ extension Store {
         for key in keys().prefix(Self.readAhead.count) where bytes <= limit {
             let hash = KeyHash(of: key.span.bytes)
             if let item = find(key.span.bytes, hash: hash, at: now, notBefore: .lowest),
-                item.isOnFlash, load(item)
+                item.isOnFlash, load(item, mayWait: mayWait, at: now)
             {
                 bytes += valueCount(of: item)
             }

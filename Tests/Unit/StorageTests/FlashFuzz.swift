@@ -92,6 +92,13 @@ final class FlashBed {
     @discardableResult
     func demote(_ key: Int) -> Bool { with(key) { store.demote($0, hash: $1, at: now) } }
 
+    /// Starts to read a value as a hand-off does, and returns false if its item is gone.
+    @discardableResult
+    func load(_ key: Int, mayWait: Bool = false, after seconds: Int = 0) -> Bool {
+        guard let item = item(key), item.isOnFlash else { return false }
+        return store.load(item, mayWait: mayWait, at: now.advanced(by: .seconds(seconds)))
+    }
+
     /// Returns a key's value as a reply would have it, and leaves it where it is.
     func value(_ key: Int) -> [UInt8]? {
         guard let item = item(key) else { return nil }
@@ -123,8 +130,10 @@ final class FlashBed {
                 if let item = item(key) { store.remove(item) }
                 model[key] = nil
             case 8: demote(key)
-            case 9: if let item = item(key), item.isOnFlash { _ = store.load(item) }
-            case 10, 11: finishRead()
+            case 9: load(key, mayWait: size & 1 == 1)
+            case 10, 11:
+                finishRead()
+                if size & 1 == 1 { with(key) { store.unload($0, hash: $1, at: now) } }
             case 12: touch(key, flags: UInt32(size % 2))
             case 13: flash.file[(key << 8 | Int(size)) * 61 % flash.file.count] ^= verb | 1
             case 14: flash.isStalled = size < 16

@@ -50,10 +50,10 @@ struct FlashTests {
         #expect(bed.value(0) == nil && bed.value(25_000) == value(25_000, bytes: 520))
     }
 
-    @Test func aValueThatWasReadBackIsWrittenAgainOnlyBeforeItIsOverwritten() throws {
+    @Test func aValueThatWasReadBackIsWrittenAgainOnlyBeforeItIsOverwritten() {
         let bed = FlashBed(flashBytes: 10_500)
-        func cycle() throws -> Int {
-            let loads = bed.store.load(try #require(bed.item(0)))
+        func cycle() -> Int {
+            let loads = bed.load(0)
             bed.finishRead()
             #expect(loads && bed.item(0)?.isOnFlash == false)
             let before = bed.flash.writtenBytes
@@ -62,9 +62,9 @@ struct FlashTests {
         }
         bed.set(0, value(0))
         bed.demote(0)
-        #expect(try cycle() == 0)
+        #expect(cycle() == 0)
         for key in 1...8 { #expect(bed.set(key, value(key)) && bed.demote(key)) }
-        #expect(try cycle() == value(0).count)
+        #expect(cycle() == value(0).count)
     }
 
     @Test func aValueReturnsToMemoryAtItsSecondRead() throws {
@@ -84,7 +84,7 @@ struct FlashTests {
         let bed = FlashBed(flashBytes: 1 << 20)
         for key in 0...2 {
             #expect(bed.set(key, value(key)) && bed.demote(key))
-            _ = bed.store.load(try #require(bed.item(key)))
+            bed.load(key)
         }
         bed.store.minVersion = Version(value: 2)
         bed.store.remove(try #require(bed.item(1)))
@@ -108,15 +108,70 @@ struct FlashTests {
         #expect(bed.item(0)?.attributes.flags == 9)
     }
 
-    @Test func aDamagedValueOrAStalledDeviceCostsTheItem() throws {
+    @Test func aDamagedValueOrAStalledDeviceCostsTheItem() {
         let bed = FlashBed(flashBytes: 1 << 20)
         for key in 0...1 { #expect(bed.set(key, value(key)) && bed.demote(key)) }
         bed.flash.file[500] ^= 1
-        _ = bed.store.load(try #require(bed.item(0)))
+        bed.load(0)
         bed.finishRead()
         bed.flash.isStalled = true
-        let loads = bed.store.load(try #require(bed.item(1)))
+        let loads = bed.load(1)
         #expect(!loads && bed.item(0) == nil && bed.item(1) == nil)
+    }
+
+    @Test func aScanWaitsForAStalledDeviceForALimitedTime() {
+        let bed = FlashBed(flashBytes: 1 << 20)
+        #expect(bed.set(0, value(0)) && bed.demote(0))
+        bed.flash.isStalled = true
+        // The second stall begins at 100 s.
+        let waits = (Array(0..<30) + Array(100..<130)).map { bed.load(0, mayWait: true, after: $0) }
+        #expect(!waits.contains(false) && bed.value(0) == value(0))
+        #expect(!bed.load(0, mayWait: true, after: 130) && bed.item(0) == nil)
+    }
+
+    @Test func sendingValuesEvictsNothingAndWritesNothing() {
+        let bed = FlashBed(flashBytes: 8 << 20)
+        for key in 0..<4_000 { bed.set(key, value(key)) }
+        for key in 5_000..<5_200 { bed.set(key, value(key, bytes: 100)) }
+        let (cold, written) = (
+            (0..<4_000).filter { bed.item($0)?.isOnFlash == true }, bed.flash.writtenBytes
+        )
+        for key in cold {
+            #expect(bed.load(key))
+            bed.finishRead()
+            bed.with(key) { bed.store.unload($0, hash: $1, at: bed.now) }
+        }
+        #expect(cold.count > 2_000 && cold.allSatisfy { bed.item($0)?.isOnFlash == true })
+        #expect(cold.allSatisfy { bed.value($0) == value($0) })
+        #expect((5_000..<5_200).allSatisfy { bed.item($0) != nil })
+        #expect(bed.flash.writtenBytes - written < 200_000)
+        bed.store.checkInvariants(pool: bed.pool)
+    }
+
+    @Test func aCopyGoesToFlashOnceUnlessItIsReadOrHasChanged() {
+        let bed = FlashBed(flashBytes: 1 << 20)
+        func copy(_ key: Int, of other: Int, version: UInt64, wasRead: Bool = false) -> Bool? {
+            let (bytes, attributes) = (
+                value(other), ItemAttributes(version: Version(value: version))
+            )
+            let isStored = bed.with(key) {
+                (try? bed.store.putCopy(
+                    $0, hash: $1, value: bytes.span.bytes, attributes: attributes,
+                    wasRead: wasRead, at: bed.now)) != nil
+            }
+            #expect(isStored && bed.value(key) == bytes)
+            return bed.item(key)?.isOnFlash
+        }
+        #expect(copy(0, of: 0, version: 5) == false, "memory has not run out")
+        bed.demote(0)
+        #expect(copy(1, of: 1, version: 5) == true)
+        let written = bed.flash.writtenBytes
+        #expect(copy(1, of: 1, version: 5, wasRead: true) == true)
+        #expect(copy(1, of: 2, version: 5) == false)
+        #expect(copy(0, of: 0, version: 6) == false)
+        #expect(copy(2, of: 2, version: 5, wasRead: true) == false)
+        #expect(bed.flash.writtenBytes == written)
+        bed.store.checkInvariants(pool: bed.pool)
     }
 
     @Test func noValueCrossesTheEndOfTheFile() {

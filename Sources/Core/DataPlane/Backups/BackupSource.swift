@@ -73,7 +73,9 @@ public struct BackupSource {
     /// True if so many changes are unconfirmed that writes must be refused.
     public var isFull: Bool { changes.count >= UnconfirmedChanges.limit }
     /// True if the backup node has to confirm something, whether it has been sent or not.
-    public var awaitsConfirmation: Bool { changes.count > 0 || !sent.isEmpty || scan.start != nil }
+    public var awaitsConfirmation: Bool {
+        changes.count > 0 || !sent.isEmpty || scan.start != nil && !awaitsFlash
+    }
     /// True if a changed key waits to be sent.
     public var hasUnsentChanges: Bool { changes.sent < changes.latest }
     /// The ID of the backup in effect.
@@ -147,7 +149,7 @@ public struct BackupSource {
     public mutating func restart() {
         if let start = sent.lazy.compactMap(\.scan).first { scan.rewind(to: start) }
         changes.rewind()
-        (sent, sentBytes, attempt) = ([], 0, attempt + 1)
+        (sent, sentBytes, attempt, awaitsFlash) = ([], 0, attempt + 1, false)
     }
 
     /// Sends the items that are read again, because the backup node may have evicted them.
@@ -192,12 +194,14 @@ public struct BackupSource {
         let sentBefore = changes.sent
         header.encode(into: &writer)
         while let entry = changes.next, writer.count - start < Self.messageBytes {
-            awaitsFlash = store.awaitsValue(ofFirst: changes.unsentKeys, at: now)
+            awaitsFlash = store.awaitsValue(ofFirst: changes.unsentKeys, mayWait: false, at: now)
             if awaitsFlash { break }
             elements.append(stateOf: entry.key, &store, &fills, to: &writer)
             changes.advance()
         }
-        if from != nil { awaitsFlash = store.awaitsValue(ofFirst: scan.largeKeys, at: now) }
+        if from != nil {
+            awaitsFlash = store.awaitsValue(ofFirst: scan.largeKeys, mayWait: true, at: now)
+        }
         if awaitsFlash && changes.sent == sentBefore {
             writer.truncate(to: start)
             return false
@@ -245,6 +249,7 @@ private struct BackupWriter {
             return elements.append(removed: key, to: &writer)
         }
         append(item, hash, bound: bound, &fills, to: &writer)
+        if item.isLoaded { store.unload(key.span.bytes, hash: hash, at: now) }
     }
 
     mutating func append(

@@ -15,6 +15,8 @@ struct FlashTier {
     var promotions: UInt64 = 0
     /// The positions of the values that are being read without a reply that waits for them.
     var loading: Set<UInt64> = []
+    /// The times at which scans first and last found the device stalled.
+    var stall: (began: Instant, seen: Instant)?
     /// The oldest segment of references, and the offset up to which it has no live item.
     var swept: (slot: UInt32, offset: Int) = (0, 0)
 
@@ -49,9 +51,11 @@ extension Store {
 
     /// Replaces an item by a reference, unless its value cannot go to flash.
     ///
-    /// The caller must then mark the item as dead.
-    mutating func demote(_ item: WalkedItem, least: Int = FlashPlace.valueBytes.lowerBound) -> Bool
-    {
+    /// The caller must then mark the item as dead. `known` is a place that has the value already.
+    mutating func demote(
+        _ item: WalkedItem, to known: FlashPlace? = nil,
+        least: Int = FlashPlace.valueBytes.lowerBound
+    ) -> Bool {
         guard let device = flash.device else { return false }
         let old = item.layout
         let value = UnsafeRawBufferPointer(start: old.valueStart, count: old.valueCount)
@@ -65,8 +69,10 @@ extension Store {
             keyCount: old.keyCount, valueCount: old.isReference ? value.count : 0,
             attributes: old.attributes, hasRoomForEnd: old.options.contains(.expiry))
         shape.options.insert(.place)
+        let kept = known.flatMap { device.log.contains($0) ? $0 : nil }
         guard let slot = target(for: shape.bytes, ttlClass: TTLClass.references, isMain: false),
-            let place = old.isReference ? old.place : Self.write(value, old.place, to: device)
+            let place = old.isReference
+                ? old.place : kept ?? Self.write(value, old.place, to: device)
         else { return false }
         let position = ItemPosition(slot: slot, offset: Int(info(slot).pointee.usedBytes))
         layout(at: position).write(shape, like: old, place, isResident: false)
@@ -104,6 +110,13 @@ extension Store {
     /// Moves a key's value to flash as eviction would, whatever its size; this is for tests.
     @discardableResult
     public mutating func demote(_ key: RawSpan, hash: KeyHash, at now: Instant) -> Bool {
+        demote(key, hash: hash, to: nil, least: 1, at: now)
+    }
+
+    @discardableResult
+    mutating func demote(
+        _ key: RawSpan, hash: KeyHash, to known: FlashPlace?, least: Int, at now: Instant
+    ) -> Bool {
         keepFlashSpares(at: now)
         guard let item = find(key, hash: hash, at: now, notBefore: .lowest), !item.isOnFlash else {
             return false
@@ -111,7 +124,7 @@ extension Store {
         let position = Index.position(item.word)
         let walked = WalkedItem(
             layout: item.layout, position: position, word: item.word, mixed: mixed(hash))
-        guard demote(walked, least: 1) else { return false }
+        guard demote(walked, to: known, least: least) else { return false }
         bury(item.layout, at: position)
         return true
     }

@@ -2,25 +2,13 @@
 public import Primitives
 
 extension Store {
-    /// Starts to read a reference's value, so that a hand-off or backup finds it in memory later.
-    ///
-    /// - Returns: False if the device does not answer, in which case the item has been removed.
-    public mutating func load(_ item: Item) -> Bool {
-        guard flash.device?.isStalled == false else {
-            lose(item)
-            return false
-        }
-        requestValue(of: item)
-        return true
-    }
-
-    private mutating func requestValue(of item: Item) {
+    mutating func requestValue(of item: Item) {
         guard let place = item.layout.place, !flash.loading.contains(place.position) else { return }
         let read = FlashRead(key: Array(item.layout.key), place, loop: configuration.shard)
         if flash.device?.read(read) == true { flash.loading.insert(place.position) }
     }
 
-    private mutating func lose(_ item: Item) {
+    mutating func lose(_ item: Item) {
         evicted(item.layout, frequency: Index.frequency(item.word))
         remove(item)
     }
@@ -51,7 +39,6 @@ extension Store {
         fresh.write(shape, like: old, place, isResident: true)
         value.withUnsafeBytes { fresh.writeValue([parts.front, $0, parts.back]) }
         // Its first read does not count, as for a new item.
-
         Index.setFrequency(item.word, max(0, Index.frequency(item.word) - 1))
         counts.totalItems &-= 1
         flash.promotions &+= 1

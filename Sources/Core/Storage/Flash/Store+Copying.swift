@@ -1,0 +1,77 @@
+// Lets hand-offs and backups copy values that are on flash.
+//
+// Such a value passes through the memory of both nodes. It leaves again at once, because a node
+// has far more of them than memory, and they would evict every item that cannot go to flash.
+public import Primitives
+
+extension Store {
+    /// The time for which a scan waits for a stalled device before it gives its values up.
+    public static let flashStallLimit = Duration.seconds(30)
+
+    /// Starts to read a reference's value, so that a hand-off or backup finds it in memory later.
+    ///
+    /// `mayWait` is false if clients wait for the value to be sent.
+    ///
+    /// - Returns: False if the device does not answer, in which case the item has been removed.
+    public mutating func load(_ item: Item, mayWait: Bool, at now: Instant) -> Bool {
+        guard let device = flash.device, !device.isStalled || mayWait && waitsForDevice(at: now)
+        else {
+            lose(item)
+            return false
+        }
+        if !device.isStalled {
+            flash.stall = nil
+            requestValue(of: item)
+        }
+        return true
+    }
+
+    private mutating func waitsForDevice(at now: Instant) -> Bool {
+        // A waiting scan asks several times a second, so a longer gap means another stall.
+        let earlier = flash.stall.flatMap { now < $0.seen.advanced(by: .seconds(5)) ? $0 : nil }
+        let began = earlier?.began ?? now
+        flash.stall = (began, now)
+        return now < began.advanced(by: Self.flashStallLimit)
+    }
+
+    /// Returns a value that was loaded and has been sent to flash, unless clients have read it.
+    public mutating func unload(_ key: RawSpan, hash: KeyHash, at now: Instant) {
+        guard flash.device != nil, let item = find(key, hash: hash, at: now, notBefore: .lowest),
+            item.isLoaded, let place = item.layout.place
+        else { return }
+        demote(key, hash: hash, to: place, least: FlashPlace.valueBytes.lowerBound, at: now)
+    }
+
+    /// Stores an item from another node, whose value goes to flash if that is where it belongs.
+    ///
+    /// A value that is on flash already keeps its place. A new key's value goes there if nobody has
+    /// read it and memory has run out. A changed value stays in memory, as it may change again.
+    public mutating func putCopy(
+        _ key: RawSpan, hash: KeyHash, value: RawSpan, attributes: ItemAttributes, wasRead: Bool,
+        at now: Instant
+    ) throws(StoreError) {
+        var (isCold, place) = (false, FlashPlace?.none)
+        if flash.device != nil && flash.references > 0 {
+            let old = find(key, hash: hash, at: now, notBefore: .lowest)
+            if let old, old.attributes.cas == attributes.cas, let known = old.flashValue?.place,
+                value.withUnsafeBytes({ known.matches($0) })
+            {
+                place = known
+            }
+            isCold = place != nil || old == nil && !wasRead
+            // The owner sends the items that are read again, so that they outlast the log.
+            if wasRead, let known = place, flash.device?.log.isRecent(known) != true { place = nil }
+        }
+        let item = try put(key, hash: hash, value: value, attributes: attributes, at: now)
+        if wasRead { noteRead(item, at: now) }
+        guard isCold else { return }
+        demote(key, hash: hash, to: place, least: FlashPlace.valueBytes.lowerBound, at: now)
+    }
+}
+
+extension Item {
+    /// True if the value has come back from flash unchanged, and has not been read since.
+    public var isLoaded: Bool {
+        layout.options.contains(.place) && !layout.isReference && Index.frequency(word) == 0
+    }
+}
