@@ -93,6 +93,16 @@ struct FlashTests {
         #expect([0, 1, 2].map(bed.value) == [nil, nil, value(7)])
     }
 
+    @Test func aValueThatArrivesAfterTheLogHasPassedItStaysLost() {
+        let bed = FlashBed(flashBytes: 10_500)
+        #expect(bed.set(0, value(0)) && bed.demote(0) && bed.load(0))
+        let result = bed.flash.finish(bed.flash.reads.removeFirst())
+        for key in 1...12 { #expect(bed.set(key, value(key)) && bed.demote(key)) }
+        #expect(result.value == value(0) && bed.item(0) == nil)
+        bed.with(0) { bed.store.promote(result, hash: $1, at: bed.now) }
+        #expect(bed.item(0) == nil)
+    }
+
     @Test func additionsSurroundAValueOnFlashAndAreJoinedWithIt() {
         let bed = FlashBed(flashBytes: 1 << 20)
         #expect(bed.set(0, value(0)) && bed.demote(0))

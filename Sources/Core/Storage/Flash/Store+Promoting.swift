@@ -32,7 +32,8 @@ extension Store {
         if parts.count == place.count && shape.bytes + ItemLayout.placeBytes <= itemSizeLimit {
             shape.options.insert(.place)
         }
-        guard let value = result.value,
+        // Commands have ignored an item that the log has passed, so it may have been deleted since.
+        guard let value = result.value, !flash.hasLost(old),
             let position = try? allocate(shape.bytes, attributes.expiry, keeping: item, at: now)
         else { return lose(item) }
         let fresh = layout(at: position)

@@ -92,9 +92,7 @@ extension WholeCluster {
         let before = results.map { item($0.read.key) }
         loop.router.handleMail(.values(results))
         for (result, old) in zip(results, before) {
-            // An item counts as missing once the log has passed its value, which may still arrive.
-            let isPassed = loop.host.memory.flash?.log.contains(result.read.place) == false
-            guard let new = item(result.read.key), old != nil || !isPassed,
+            guard let new = item(result.read.key),
                 new.version != old?.version || new.value != old?.value
             else { continue }
             throw Finding(
