@@ -71,7 +71,7 @@ def crowd_rows() -> list[tuple[str, int, dict[str, float]]]:
         (0, "memcached, hashed", 226, "one key, depth 1: sticky / hashed"),
         (0, "memcached, sticky", 901, "one key, depth 1: sticky / sticky"),
         (0, "memcached, any", 334, "one key, depth 1: any / any"),
-        (1, "memcached, hashed", 113, "one key, depth 16: sticky / hashed"),
+        (1, "memcached, hashed", 226, "one key, depth 16: sticky / hashed"),
         (2, "memcached, hashed", 751, "Zipf 1.3 over 20,000 keys, depth 1: sticky / hashed"),
         (3, "memcached, hashed", 2001, "uniform over 20,000 keys, depth 1: sticky / hashed"),
     ],
