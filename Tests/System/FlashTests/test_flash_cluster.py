@@ -53,15 +53,15 @@ def test_a_backup_has_the_values_that_were_on_flash_and_serves_them_from_its_own
 
 
 def test_copying_more_values_than_memory_holds_evicts_no_small_item() -> None:
-    pages, small = flash.names("page:", 2400), flash.names("small:", 300)
+    pages, small = flash.names("page:", 20_000), flash.names("small:", 300)
     with FlashCluster([1, 1]) as cluster:
         entry = cluster.nodes[0]
-        for start in range(0, len(pages), 200):
-            flash.store(entry, pages[start : start + 200], 20_000)
+        for start in range(0, len(pages), 1000):
+            flash.store(entry, pages[start : start + 1000])
             for node in cluster.nodes:
                 flash.await_writes(node)
+        # These stay unread, because eviction would spare an item that was read.
         flash.store(entry, small, 100)
-        assert flash.missing(entry, small, 100) == []
         assert backup(entry, "page:*").returncode == 0
         protect(entry)
         assert flash.missing(entry, small, 100) == []
