@@ -74,7 +74,7 @@ struct GatheredLine: ~Copyable {
     private var changes = false
     /// True if the line holds one chosen key, which travels alone so that it can be sent again.
     var isChosen = false
-    /// True if the line holds one key that the connection has a pending write of.
+    /// True if the line holds one key, whose read must follow a pending write on its connection.
     var isOrdered = false
     /// The order in which the client listed the keys.
     private var order = GatheredOrder()

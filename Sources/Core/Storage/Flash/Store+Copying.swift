@@ -1,11 +1,11 @@
 // Lets hand-offs and backups copy values that are on flash.
 //
-// Such a value passes through the memory of both nodes. It leaves again at once, because a node
-// has far more of them than memory, and they would evict every item that cannot go to flash.
+// Such a value passes through the memory of both nodes, and returns to flash at once. Otherwise
+// the copied values would fill memory, and evict every item that cannot go to flash.
 public import Primitives
 
 extension Store {
-    /// The time for which a scan waits for a stalled device before it gives its values up.
+    /// The time for which a scan waits for a stalled device before it drops the values.
     public static let flashStallLimit = Duration.seconds(30)
 
     /// Starts to read a reference's value, so that a hand-off or backup finds it in memory later.
@@ -34,7 +34,7 @@ extension Store {
         return now < began.advanced(by: Self.flashStallLimit)
     }
 
-    /// Returns a value that was loaded and has been sent to flash, unless clients have read it.
+    /// Moves a loaded value back to flash after it was sent, unless a client has read it since.
     public mutating func unload(_ key: RawSpan, hash: KeyHash, at now: Instant) {
         guard flash.device != nil, let item = find(key, hash: hash, at: now, notBefore: .lowest),
             item.isLoaded, let place = item.layout.place
@@ -59,7 +59,7 @@ extension Store {
                 place = known
             }
             isCold = place != nil || old == nil && !wasRead
-            // The owner sends the items that are read again, so that they outlast the log.
+            // Rewrite a value that is in use if the log will soon overwrite it.
             if wasRead, let known = place, flash.device?.log.isRecent(known) != true { place = nil }
         }
         let item = try put(key, hash: hash, value: value, attributes: attributes, at: now)
