@@ -43,6 +43,12 @@ struct ArcLayout: Equatable, Sendable {
         ring.member(at: Self.position(of: mark, settings))
     }
 
+    /// Returns ``baseOwner(_:)`` without a search, given the index of the covering base mark.
+    func baseOwner(_ mark: ArcMark, baseIndex: Int) -> Int {
+        guard case .position = mark else { return baseOwner(mark) }
+        return ring.points[baseIndex].member
+    }
+
     /// Returns the index of the arc that contains `mark`.
     func index(covering mark: ArcMark) -> Int { marks.index(covering: mark) }
 
@@ -86,9 +92,10 @@ struct ArcLayout: Equatable, Sendable {
         }
     }
 
-    /// Merges sorted lists into one sorted list without duplicates.
+    /// Merges sorted lists into one sorted list without duplicates; the first must have none.
     static func union(_ lists: [ArcMark]...) -> [ArcMark] {
-        lists.reduce([]) { merged($0, $1) }
+        lists.dropFirst().reduce(lists.first ?? []) { $1.isEmpty || $0 == $1 ? $0 : merged($0, $1) }
+
     }
 
     private static func merged(_ one: [ArcMark], _ other: [ArcMark]) -> [ArcMark] {
@@ -132,8 +139,9 @@ extension ArcLayout {
         // All three lists are sorted, and `marks` includes every mark of the other two.
         for (place, mark) in marks.enumerated() {
             if nextBase < base.count && base[nextBase] == mark {
+                owners[place] = baseOwner(mark, baseIndex: nextBase)
                 nextBase += 1
-                owners[place] = baseOwner(mark)
+
                 sources[place] = Self.none
             }
             while nextOverride < overrides.count, overrides[nextOverride].mark == mark {

@@ -75,6 +75,14 @@ extension Array where Element: Marked {
         }
     }
 
+    /// Returns the elements sorted by mark.
+    ///
+    /// A sorted array keeps its storage, so that comparing it with its origin takes no time.
+    func sortedByMark() -> Self {
+        let isSorted = indices.dropFirst().allSatisfy { self[$0 - 1].mark <= self[$0].mark }
+        return isSorted ? self : sorted { $0.mark < $1.mark }
+    }
+
     /// Returns the index of the element with exactly this mark.
     func index(of mark: ArcMark) -> Int? {
         let next = firstIndex(notBefore: mark)

@@ -26,7 +26,7 @@ public struct OverridePlan: Sendable {
     }
 
     /// A part of the key space with a single owner.
-    struct Piece {
+    struct Piece: Marked {
         var mark: ArcMark
         /// The ring position just before the start of the piece; unused under range placement.
         var start: UInt64
@@ -91,7 +91,7 @@ public struct OverridePlan: Sendable {
 
     /// The arcs whose future owner does not have their data yet, in order.
     public var moves: [Move] {
-        let sorted = pieces.sorted { $0.mark < $1.mark }
+        let sorted = pieces.sortedByMark()
         let marks = sorted.map(\.mark)
         return sorted.indices.compactMap { index in
             let piece = sorted[index]
@@ -109,10 +109,13 @@ public struct OverridePlan: Sendable {
     ///
     /// Arc replicas are left unchanged.
     public var overrides: [Override] {
-        let sorted = pieces.sorted { $0.mark < $1.mark }
+        let sorted = pieces.sortedByMark()
+        let hasAnyReplicas = topology.overrides.contains { !$0.replicas.isEmpty }
         return sorted.indices.compactMap { index in
             let piece = sorted[index]
-            let present = topology.overrides.index(of: piece.mark).map { topology.overrides[$0] }
+            let place = hasAnyReplicas ? topology.overrides.index(of: piece.mark) : nil
+            let present = place.map { topology.overrides[$0] }
+
             // Without an override, this piece would be absorbed by its neighbor or go to its ring
             // owner.
             let other = neighbour(of: index, in: sorted)
@@ -156,7 +159,8 @@ extension OverridePlan {
             let heir = origin.flatMap { isOwner[$0] ? $0 : nil }
             return Piece(
                 mark: mark, start: ArcLayout.start(index, of: marks), load: 0, origin: origin,
-                owner: heir ?? after.owners[next[index]], home: after.baseOwner(mark),
+                owner: heir ?? after.owners[next[index]],
+                home: after.baseOwner(mark, baseIndex: base[index]),
                 isBase: bases[base[index]] == mark)
         }
     }

@@ -90,8 +90,10 @@ public struct RoutingTable: Sendable {
         let awaited = topology.handOffs.first { $0.phase == .switched && $0.target == own }
         awaitedHandOff = awaited?.id ?? 0
         let awaitedArcs = Set(awaited.map { $0.arcs.flatMap { layout.indices(in: $0) } } ?? [])
-        records = layout.marks.indices.map { index in
-            let past = topology.records[topology.records.index(covering: layout.marks[index])]
+        let places = topology.records.indices(covering: layout.marks)
+        records = places.indices.map { index in
+            let past = topology.records[places[index]]
+
             return Record(
                 minVersion: past.minVersion, epoch: UInt32(past.epoch),
                 isAwaited: awaitedArcs.contains(index))

@@ -149,7 +149,9 @@ extension Topology {
         guard let index = memberIndex(of: id), let later = after.memberIndex(of: id),
             members[index].bootID == after.members[later].bootID
         else { return false }
+        guard !hasSameArcs(as: after) else { return true }
         let marks = ArcLayout.union(layout.marks, after.layout.marks)
+
         let owners = owners(of: marks, in: after)
         let (past, next) = (
             records.indices(covering: marks), after.records.indices(covering: marks)
@@ -169,7 +171,7 @@ extension Topology {
 
     private func losersOfArcs(to after: Topology) -> [NodeID] {
         // The beginning and the end of a crossing change no key's owner.
-        guard placement == after.placement else { return [] }
+        guard placement == after.placement, !hasSameArcs(as: after) else { return [] }
         let marks = ArcLayout.union(layout.marks, after.layout.marks)
         let owners = owners(of: marks, in: after)
         var isLoser = [Bool](repeating: false, count: members.count)
@@ -178,6 +180,12 @@ extension Topology {
             isLoser[layout.owners[former]] = true
         }
         return members.indices.filter { isLoser[$0] }.map { members[$0].id }
+    }
+
+    /// Returns true if no arc differs in `other`, as when a hand-off begins or ends.
+    private func hasSameArcs(as other: Topology) -> Bool {
+        members == other.members && ring == other.ring && overrides == other.overrides
+            && records == other.records
     }
 
     /// Returns the owner of each of the sorted `marks`, in this topology and in `after`.

@@ -78,8 +78,8 @@ public struct Topology: Equatable, Sendable {
         self.epoch = epoch
         self.ring = ring
         self.members = members.sorted { $0.name.utf8.lexicographicallyPrecedes($1.name.utf8) }
-        self.overrides = overrides.sorted { $0.mark < $1.mark }
-        self.records = records.sorted { $0.mark < $1.mark }
+        self.overrides = overrides.sortedByMark()
+        self.records = records.sortedByMark()
         self.handOffs = handOffs.sorted { $0.id < $1.id }
         previousOwners = former?.previousOwners ?? []
         reportedAddresses = former?.reportedAddresses ?? []
