@@ -138,6 +138,9 @@ extension ControlPlaneInstance {
             ? heat.next(topology, at: now, isReady)
             : rebalancing.next(
                 part: part, drainsOnly: now < scheduler.returnEnd,
+                postponesBalancing: isAnyBehind(alive, at: now)
+                    || areMoreJoining(topology, at: now),
+
                 after: scheduler.lastFailure, isReady)
         // Skip a hand-off that is invalid for the routing table, for example because a restarted
         // node has not rejoined. Otherwise it would be proposed forever and block other hand-offs.
@@ -147,6 +150,33 @@ extension ControlPlaneInstance {
             return nil
         }
         return next
+    }
+
+    /// Returns true if one of `members` has gone half a lease without a renewal.
+    ///
+    /// Only a node with the latest table gets a lease. If hand-offs produced tables faster than a
+    /// member installs them, that member would be removed.
+    private func isAnyBehind(_ members: [NodeID], at now: Instant) -> Bool {
+        guard let leaderState else { return false }
+        let half: Duration = .milliseconds(settings.leaseMilliseconds / 2)
+        return members.contains {
+            now > leaderState.leaseless(since: $0).advanced(by: half) && !isNear($0)
+        }
+    }
+
+    /// Returns true if a node has just joined and another one is about to.
+    ///
+    /// Balancing after each of many nodes would move the same arcs several times.
+    private func areMoreJoining(_ topology: Topology, at now: Instant) -> Bool {
+        let gap: Duration = .milliseconds(settings.joiningMilliseconds)
+        let hasJoined = leaderState?.arrivals.contains {
+            now < $0.at.advanced(by: gap) && !isNear($0.id)
+        }
+        return hasJoined == true
+            && swim.members.contains {
+                $0.status == .alive && !$0.metadata.isNear && topology.memberIndex(of: $0.id) == nil
+                    && !hasDeparted($0.id) && remainingQuarantine(of: $0, at: now) == .zero
+            }
     }
 
     /// Returns how much longer rebalancing waits for a lost member to come back.

@@ -112,15 +112,19 @@ public struct Rebalancing: Equatable, Sendable {
     /// - Parameters:
     /// - part: The maximum share of the ring to move.
     /// - drainsOnly: True if only draining members may be sources.
+    /// - postponesBalancing: True if arcs may only leave draining members or go to returning ones.
     /// - lastFailure: Ranks the last failure of a source and target; lower ranks go first.
     /// - isReady: Returns true if a member can take part in a hand-off.
     /// - Returns: The command that starts the hand-off; nil if none can start now.
     func next(
-        part: Double, drainsOnly: Bool = false,
+        part: Double, drainsOnly: Bool = false, postponesBalancing: Bool = false,
+
         after lastFailure: (NodeID, NodeID) -> Int = { _, _ in 0 }, _ isReady: (NodeID) -> Bool
     ) -> Command? {
         let ready = transfers.filter {
-            ($0.isDrain || !drainsOnly) && isReady($0.from) && isReady($0.to)
+            let isDue = !drainsOnly && (!postponesBalancing || returning.contains($0.to))
+            return ($0.isDrain || isDue) && isReady($0.from) && isReady($0.to)
+
         }
         let free = Self.withoutSlivers(ready, part: part).filter { transfer in
             !handOffs.contains { $0.source == transfer.from || $0.target == transfer.to }
