@@ -1,6 +1,8 @@
 """Backed-up keys survive the loss of one machine, and `kiln backup` says when they would."""
 
 import json
+import socket
+
 import threading
 import time
 from collections.abc import Iterator
@@ -215,6 +217,23 @@ def test_the_loss_of_a_zone_loses_nothing():
             node.kill()
         cluster.await_ring(3)
         assert missing(entry, SESSIONS) == []
+
+
+def test_waiting_outlasts_the_old_table_of_a_node_that_has_just_started():
+    old = {"epoch": 1, "prefixes": [], "protected_share": 0, "is_protected": False, "is_member": False, "owners": []}
+    new = {**old, "epoch": 9, "prefixes": ["a*"], "protected_share": 1, "is_protected": True, "is_member": True}
+
+    def answer(listener):
+        with listener.accept()[0] as client, client.makefile("rb") as lines:
+            for number, _ in enumerate(lines):
+                body = json.dumps(old if number < 3 else new).encode()
+                client.sendall(b"VALUE kiln 0 %d\r\n%b\r\nEND\r\n" % (len(body), body))
+
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        threading.Thread(target=answer, args=(listener,), daemon=True).start()
+        result = run_kiln("backup", "--wait", "-o", "json", "--server", f"127.0.0.1:{listener.getsockname()[1]}")
+    assert result.returncode == 0, result.stderr
+    assert json.loads(result.stdout)["prefixes"] == ["a*"]
 
 
 def test_the_command_shows_the_protection_and_refuses_mistakes():
