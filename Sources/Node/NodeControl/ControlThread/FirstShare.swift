@@ -9,6 +9,8 @@ package struct FirstShare: Sendable {
     private var servingSince: Instant?
     /// The epoch whose plan was checked last; planning is too slow to repeat.
     private var checkedEpoch: UInt64 = 0
+    /// The earliest time for the next plan, because a large cluster has many tables a second.
+    private var nextCheck = Instant(nanoseconds: .min)
 
     /// Checks a new routing table once the node serves.
     mutating func update(_ instance: borrowing ControlPlaneInstance, at now: Instant) {
@@ -20,11 +22,11 @@ package struct FirstShare: Sendable {
         // While rebalancing is paused, there is nothing to wait for.
         isComplete =
             overrides.isPaused || topology.members.contains { $0.id == id && $0.weight == 0 }
-        guard !isComplete, topology.epoch != checkedEpoch else { return }
-        checkedEpoch = topology.epoch
-        isComplete =
-            !topology.handOffs.contains { $0.target == id }
-            && !Rebalancing(topology, overrides).transfers.contains { $0.to == id }
+        guard !isComplete, topology.epoch != checkedEpoch, now >= nextCheck,
+            !topology.handOffs.contains(where: { $0.target == id })
+        else { return }
+        (checkedEpoch, nextCheck) = (topology.epoch, now.advanced(by: .seconds(1)))
+        isComplete = !Rebalancing(topology, overrides).transfers.contains { $0.to == id }
     }
 
     /// Returns true if the node still waits for keys, and has served for less than `seconds`.
