@@ -95,7 +95,6 @@ struct ArcLayout: Equatable, Sendable {
     /// Merges sorted lists into one sorted list without duplicates; the first must have none.
     static func union(_ lists: [ArcMark]...) -> [ArcMark] {
         lists.dropFirst().reduce(lists.first ?? []) { $1.isEmpty || $0 == $1 ? $0 : merged($0, $1) }
-
     }
 
     private static func merged(_ one: [ArcMark], _ other: [ArcMark]) -> [ArcMark] {
@@ -141,7 +140,6 @@ extension ArcLayout {
             if nextBase < base.count && base[nextBase] == mark {
                 owners[place] = baseOwner(mark, baseIndex: nextBase)
                 nextBase += 1
-
                 sources[place] = Self.none
             }
             while nextOverride < overrides.count, overrides[nextOverride].mark == mark {

@@ -115,7 +115,6 @@ public struct OverridePlan: Sendable {
             let piece = sorted[index]
             let place = hasAnyReplicas ? topology.overrides.index(of: piece.mark) : nil
             let present = place.map { topology.overrides[$0] }
-
             // Without an override, this piece would be absorbed by its neighbor or go to its ring
             // owner.
             let other = neighbour(of: index, in: sorted)

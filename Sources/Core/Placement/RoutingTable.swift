@@ -93,7 +93,6 @@ public struct RoutingTable: Sendable {
         let places = topology.records.indices(covering: layout.marks)
         records = places.indices.map { index in
             let past = topology.records[places[index]]
-
             return Record(
                 minVersion: past.minVersion, epoch: UInt32(past.epoch),
                 isAwaited: awaitedArcs.contains(index))

@@ -151,7 +151,6 @@ extension Topology {
         else { return false }
         guard !hasSameArcs(as: after) else { return true }
         let marks = ArcLayout.union(layout.marks, after.layout.marks)
-
         let owners = owners(of: marks, in: after)
         let (past, next) = (
             records.indices(covering: marks), after.records.indices(covering: marks)

@@ -132,15 +132,14 @@ extension ControlPlaneInstance {
         let isDrain = rebalancing.transfers.first?.isDrain == true
         let part =
             topology.crossing?.hasBegun == true ? 1 : isDrain ? scheduler.part : scheduler.largePart
+        let waits = isAnyBehind(alive, at: now) || areMoreJoining(topology, at: now)
         // Balance request load only after every member owns its fair share of the keys.
         let next =
-            rebalancing.isDone
+            rebalancing.isDone && !waits
             ? heat.next(topology, at: now, isReady)
             : rebalancing.next(
                 part: part, drainsOnly: now < scheduler.returnEnd,
-                postponesBalancing: isAnyBehind(alive, at: now)
-                    || areMoreJoining(topology, at: now),
-
+                postponesBalancing: waits,
                 after: scheduler.lastFailure, isReady)
         // Skip a hand-off that is invalid for the routing table, for example because a restarted
         // node has not rejoined. Otherwise it would be proposed forever and block other hand-offs.

@@ -118,13 +118,11 @@ public struct Rebalancing: Equatable, Sendable {
     /// - Returns: The command that starts the hand-off; nil if none can start now.
     func next(
         part: Double, drainsOnly: Bool = false, postponesBalancing: Bool = false,
-
         after lastFailure: (NodeID, NodeID) -> Int = { _, _ in 0 }, _ isReady: (NodeID) -> Bool
     ) -> Command? {
         let ready = transfers.filter {
             let isDue = !drainsOnly && (!postponesBalancing || returning.contains($0.to))
             return ($0.isDrain || isDue) && isReady($0.from) && isReady($0.to)
-
         }
         let free = Self.withoutSlivers(ready, part: part).filter { transfer in
             !handOffs.contains { $0.source == transfer.from || $0.target == transfer.to }
