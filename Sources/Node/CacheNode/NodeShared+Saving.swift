@@ -27,6 +27,7 @@ extension NodeShared {
         manager?.notify("STOPPING=1")
         manager?.extendTimeout(seconds: configuration.stopSeconds)
         shards.file?.saveLock?.announceStop()
+        shards.flash?.announceStop()
         isLeaving.store(true, ordering: .relaxed)
     }
 

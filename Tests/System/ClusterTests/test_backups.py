@@ -2,7 +2,6 @@
 
 import json
 import socket
-
 import threading
 import time
 from collections.abc import Iterator

@@ -1,8 +1,15 @@
 """Values on flash move in hand-offs, and are backed up."""
 
+import tempfile
+from pathlib import Path
+
+import pytest
+
 from blackbox import flash
 from blackbox.cluster import Cluster, Node, run_kiln
+from blackbox.disks import can_stall, stalled_flash
 from blackbox.faults import add, await_balance
+from blackbox.waiting import wait_until
 from test_backups import backup, keys_of, protect
 
 KEYS = flash.names("session:", 900)
@@ -50,6 +57,20 @@ def test_a_backup_has_the_values_that_were_on_flash_and_serves_them_from_its_own
         assert flash.missing(entry, lost[::2]) == []
         cluster.await_ring(2)
         assert flash.missing(entry, KEYS) == []
+
+
+@pytest.mark.skipif(not can_stall(Path(tempfile.gettempdir())), reason="needs root and the blkio cgroup")
+def test_a_stop_with_a_stalled_device_hands_off_the_items_in_memory() -> None:
+    small = flash.names("small:", 300)
+    with FlashCluster([1, 1], "--after-outage", "keep") as cluster:
+        staying, leaving = cluster.nodes
+        fill(cluster)
+        flash.store(staying, small, 100)
+        with stalled_flash(leaving.process.pid, cluster.directory):
+            leaving.process.terminate()
+            wait_until(lambda: not staying.verb("members")["members"][1]["in_ring"], "the node has left")
+        cluster.await_ring(1)
+        assert flash.missing(staying, small, 100) == []
 
 
 def test_copying_more_values_than_memory_holds_evicts_no_small_item() -> None:

@@ -8,6 +8,7 @@ final class TestFlash: FlashDevice, @unchecked Sendable {
     private(set) var log: FlashLog
     var file: [UInt8]
     var isStalled = false
+    let stallLimit = Duration.seconds(30)
     var reads: [FlashRead] = []
     private(set) var writtenBytes = 0
 

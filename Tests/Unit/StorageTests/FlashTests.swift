@@ -158,6 +158,31 @@ struct FlashTests {
         bed.store.checkInvariants(pool: bed.pool)
     }
 
+    /// Reads a value and sends it to a backup node, as `gat` does.
+    private func readAndSend(_ key: Int, _ bed: FlashBed) throws {
+        bed.store.noteRead(try #require(bed.item(key)), at: bed.now)
+        bed.load(key)
+        bed.finishRead()
+        bed.with(key) { bed.store.unload($0, hash: $1, at: bed.now) }
+    }
+
+    @Test func aValueThatIsSentAfterEachReadReturnsToMemoryAtItsSecond() throws {
+        let bed = FlashBed(flashBytes: 1 << 20)
+        #expect(bed.set(0, value(0)) && bed.demote(0))
+        for staysOnFlash in [true, false, false] {
+            try readAndSend(0, bed)
+            #expect(bed.item(0)?.isOnFlash == staysOnFlash)
+        }
+    }
+
+    @Test func aValueThatIsReadAndSentOutlivesItsPlaceInTheLog() throws {
+        let bed = FlashBed(flashBytes: 10_500)
+        for key in 0...8 { #expect(bed.set(key, value(key)) && bed.demote(key)) }
+        try readAndSend(0, bed)
+        for key in 9...12 { #expect(bed.set(key, value(key)) && bed.demote(key)) }
+        #expect(bed.value(0) == value(0) && bed.value(1) == nil)
+    }
+
     @Test func aCopyGoesToFlashOnceUnlessItIsReadOrHasChanged() {
         let bed = FlashBed(flashBytes: 1 << 20)
         func copy(_ key: Int, of other: Int, version: UInt64, wasRead: Bool = false) -> Bool? {

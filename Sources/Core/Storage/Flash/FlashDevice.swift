@@ -8,6 +8,8 @@ public protocol FlashDevice: AnyObject, Sendable {
     var log: FlashLog { get }
     /// True while a read has taken longer than ``FlashRead/timeout``.
     var isStalled: Bool { get }
+    /// The time for which a scan waits for the stalled device before it drops the values.
+    var stallLimit: Duration { get }
 
     /// Adds a value to the log and returns its position; nil if the device is too far behind.
     func append(_ value: UnsafeRawBufferPointer) -> UInt64?

@@ -5,16 +5,13 @@
 public import Primitives
 
 extension Store {
-    /// The time for which a scan waits for a stalled device before it drops the values.
-    public static let flashStallLimit = Duration.seconds(30)
-
     /// Starts to read a reference's value, so that a hand-off or backup finds it in memory later.
     ///
     /// `mayWait` is false if clients wait for the value to be sent.
     ///
     /// - Returns: False if the device does not answer, in which case the item has been removed.
     public mutating func load(_ item: Item, mayWait: Bool, at now: Instant) -> Bool {
-        guard let device = flash.device, !device.isStalled || mayWait && waitsForDevice(at: now)
+        guard let device = flash.device, !device.isStalled || mayWait && waits(for: device, at: now)
         else {
             lose(item)
             return false
@@ -26,20 +23,29 @@ extension Store {
         return true
     }
 
-    private mutating func waitsForDevice(at now: Instant) -> Bool {
+    private mutating func waits(for device: any FlashDevice, at now: Instant) -> Bool {
         // A waiting scan asks several times a second, so a longer gap means another stall.
         let earlier = flash.stall.flatMap { now < $0.seen.advanced(by: .seconds(5)) ? $0 : nil }
         let began = earlier?.began ?? now
         flash.stall = (began, now)
-        return now < began.advanced(by: Self.flashStallLimit)
+        return now < began.advanced(by: device.stallLimit)
     }
 
-    /// Moves a loaded value back to flash after it was sent, unless a client has read it since.
+    /// Moves a loaded value back to flash after it was sent, unless clients have read it twice.
+    ///
+    /// One read still counts there, or gets the value a new place if the log will soon pass it.
     public mutating func unload(_ key: RawSpan, hash: KeyHash, at now: Instant) {
-        guard flash.device != nil, let item = find(key, hash: hash, at: now, notBefore: .lowest),
-            item.isLoaded, let place = item.layout.place
+        guard let log = flash.device?.log,
+            let item = find(key, hash: hash, at: now, notBefore: .lowest), item.isLoaded,
+            let place = item.layout.place
         else { return }
-        demote(key, hash: hash, to: place, least: FlashPlace.valueBytes.lowerBound, at: now)
+        let (wasRead, least) = (Index.frequency(item.word) > 0, FlashPlace.valueBytes.lowerBound)
+        demote(key, hash: hash, to: wasRead ? nil : place, least: least, at: now)
+        if wasRead, log.isRecent(place),
+            let reference = find(key, hash: hash, at: now, notBefore: .lowest)
+        {
+            noteUse(reference)
+        }
     }
 
     /// Stores an item from another node, whose value goes to flash if that is where it belongs.
@@ -70,8 +76,8 @@ extension Store {
 }
 
 extension Item {
-    /// True if the value has come back from flash unchanged, and has not been read since.
+    /// True if the value has come back from flash unchanged, and was read at most once.
     public var isLoaded: Bool {
-        layout.options.contains(.place) && !layout.isReference && Index.frequency(word) == 0
+        layout.options.contains(.place) && !layout.isReference && Index.frequency(word) <= 1
     }
 }

@@ -39,8 +39,10 @@ extension Store {
         let fresh = layout(at: position)
         fresh.write(shape, like: old, place, isResident: true)
         value.withUnsafeBytes { fresh.writeValue([parts.front, $0, parts.back]) }
-        // Its first read does not count, as for a new item.
-        Index.setFrequency(item.word, max(0, Index.frequency(item.word) - 1))
+        // Its first read does not count, as for a new item. But `unload` needs the true count.
+        if result.read.ticket != nil && !flash.loading.contains(place.position) {
+            Index.setFrequency(item.word, max(0, Index.frequency(item.word) - 1))
+        }
         counts.totalItems &-= 1
         flash.promotions &+= 1
         _ = link(position, fresh, shape.bytes, replacing: item, mixed, attributes)

@@ -37,6 +37,7 @@ package final class FlashThreads: FlashDevice {
     private let (writer, reader): (Wakeup, Wakeup)
     /// True if reads were added since the reader was last woken.
     private let hasNewReads = Atomic(false)
+    private let isStopping = Atomic(false)
     /// The position up to which the writer must write even small pieces.
     private let closed = Atomic<UInt64>(0)
     /// True if the previous process had values in another file.
@@ -153,6 +154,12 @@ package final class FlashThreads: FlashDevice {
         let now = memory.clock.now
         return reads.withLock { $0.isStalled(at: now) }
     }
+
+    /// Shorter in a stop, so that the items in memory are handed off before the drain ends.
+    package var stallLimit: Duration { .seconds(isStopping.load(ordering: .relaxed) ? 2 : 30) }
+
+    /// Records that the node has begun to stop.
+    package func announceStop() { isStopping.store(true, ordering: .relaxed) }
 
     package func read(_ request: FlashRead) -> Bool {
         let now = memory.clock.now

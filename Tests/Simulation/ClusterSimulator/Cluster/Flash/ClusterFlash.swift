@@ -10,6 +10,7 @@ final class ClusterFlash: FlashDevice, @unchecked Sendable {
     private(set) var log: FlashLog
     var bytes: [UInt8]
     var isStalled = false
+    let stallLimit = Duration.seconds(30)
     /// The true time in which the disk answers nothing.
     var stall: Range<Int64> = 0..<0
     /// The reads that have not been scheduled yet.
