@@ -105,6 +105,13 @@ extension ClusterClient {
         return end <= bytes.endIndex ? end : nil
     }
 
+    /// Returns true if the last execution of a lookup, or an earlier one, found a hit's value.
+    private func hasFound(_ hit: [UInt8], _ operation: ClusterOperation) -> Bool {
+        guard let last = operation.before else { return false }
+        let value = hit.drop { $0 != 10 }.dropFirst().dropLast(2)
+        return (operation.earlierValues + [last]).contains { $0.value.utf8.elementsEqual(value) }
+    }
+
     /// Parses the reply to a retrieval: the hits in key order, then `END`.
     private mutating func takeHits(
         _ asked: ArraySlice<ClusterOperation>, _ keys: [[UInt8]]
@@ -124,9 +131,10 @@ extension ClusterClient {
         for (place, operation) in asked.enumerated() {
             let hit = hits.first ?? []
             let word = Array("VALUE ".utf8) + keys[operation.key] + [32]
-            // If a key appears twice in the line, only one lookup may have hit.
+            // If a key appears twice in the line, only one lookup may have hit. One that has
+            // found an item misses too if flash loses the value.
             let laterKeys = asked.dropFirst(place + 1).map(\.key)
-            let isLater = laterKeys.contains(operation.key) && operation.before == nil
+            let isLater = laterKeys.contains(operation.key) && !hasFound(hit, operation)
             guard hit.starts(with: word), !isLater else {
                 answers.append((operation, end))
                 continue
