@@ -209,7 +209,8 @@ package final class FlashThreads: FlashDevice {
         let taken = reads.withLock { reads in
             reads.begun = reads.begun ?? now
             defer { reads.queue = reads.queue.dropFirst(device.room) }
-            return Array(reads.queue.prefix(device.room))
+            // `Array(_:)` could share the queue's storage, which the loops change meanwhile.
+            return reads.queue.prefix(device.room).map { $0 }
         }
         return taken.compactMap { request, since in
             if request.ticket == nil || now < since.advanced(by: FlashRead.timeout) {
