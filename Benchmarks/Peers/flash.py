@@ -10,10 +10,13 @@ import sys
 import tempfile
 import time
 from collections.abc import Iterator
-from contextlib import contextmanager
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager, nullcontext
 from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
+sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "Tests/Support"))
+from blackbox.disks import can_stall, stalled_flash
 from common.costs import bench, run_load
 from common.page import show_table, write_page
 from common.report import add_markdown_option, arguments, in_turn, progress
@@ -26,6 +29,8 @@ SERVER_CPUS, GENERATOR_CPUS = {0}, {1}
 MEMORY_MIB, FILE_MIB, VALUE_BYTES, KEY_BYTES = 256, 2_048, 16 << 10, 24
 #: The least memory with which extstore keeps its own buffers, and a file of eight times that.
 SMALL_MIB = (64, 512)
+STALL_SECONDS = 10
+SMALL_ITEMS = ["--key-prefix", "small:", "--key-count", "100", "--value-size", "100", "--warmup", "0"]
 Result = tuple[list[str], list[Verdict]]
 
 
@@ -162,7 +167,43 @@ def filling(options: argparse.Namespace) -> Result:
     ]
 
 
-PLAYS = {"misses": missing, "reads": reading, "fill": filling}
+def memory_latency(server: Server, keys: int) -> float:
+    """Returns the 99th percentile of hits from memory in microseconds, while other clients use the flash file."""
+    address, pace = f"127.0.0.1:{server.port}", ["--time", str(STALL_SECONDS), "--clients", "4", "--keys", "uniform"]
+    with ThreadPoolExecutor() as pool:
+        others = pool.submit(bench, address, [*data(keys), *pace, "--ratio", "1:1", "--rate", "400"], GENERATOR_CPUS)
+        run = bench(address, [*SMALL_ITEMS, *pace, "--ratio", "0:1", "--rate", "2000"], GENERATOR_CPUS)
+        others.result()
+    if run["operations"][0]["hit_ratio"] < 1:
+        sys.exit("the small items have left memory")
+    return float(run["operations"][0]["latency_ns"]["p99"]) / 1e3
+
+
+def stalling(options: argparse.Namespace) -> Result:
+    if not can_stall(Path(options.directory)):
+        return ["A stalled device was not measured, because that needs root and the blkio cgroup."], []
+    keys = 20_000
+    found: dict[bool, list[float]] = {False: [], True: []}
+    with started(options.ours, SMALL_MIB, options) as (server, path):
+        store(server, keys, 80e6)
+        bench(f"127.0.0.1:{server.port}", [*SMALL_ITEMS, "--load", "--ratio", "0:1", "--requests", "2000"])
+        for pair in range(options.pairs):
+            for is_stalled in in_turn([False, True], pair):
+                before = count(server, "get_aborted_extstore")
+                with stalled_flash(server.pid, path) if is_stalled else nullcontext():
+                    found[is_stalled].append(memory_latency(server, keys))
+                if is_stalled and count(server, "get_aborted_extstore") == before:
+                    sys.exit("the device did not stall")
+                time.sleep(1)
+    ratio = statistics.median(stalled / working for working, stalled in zip(*found.values(), strict=True))
+    working, stalled = (statistics.median(times) for times in found.values())
+    text = f"""A cgroup stops Kiln's disk for {STALL_SECONDS} s, while four clients read and write 400 values of 16 KiB
+        a second. Four others read 2,000 small items a second from memory. Their 99th percentile is {stalled:.0f} us,
+        and {working:.0f} us while the disk works (medians of {options.pairs} rounds in turn)."""
+    return [text], [at_most("p99 of hits from memory in a stall, over that without", ratio, 1.2)]
+
+
+PLAYS = {"misses": missing, "reads": reading, "fill": filling, "stall": stalling}
 
 
 def main() -> None:
