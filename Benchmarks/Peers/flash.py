@@ -214,7 +214,7 @@ def main() -> None:
     parser.add_argument("--traces", type=Path, help="the folder of traces.py, to replay two of its traces too")
     parser.add_argument("--reads", type=int, default=1_000_000, help="the reads of each load")
     options = parser.parse_args()
-    blocks, verdicts = ["Kiln and memcached each have one thread, one core, and their defaults."], []
+    blocks, verdicts = ["Each server has one thread, one core, and its defaults."], []
     for name in options.plays:
         text, found = PLAYS[name](options)
         blocks += text
