@@ -69,12 +69,18 @@ extension Forwarder {
         retry.text.withUnsafeBytes { _ = dispatch(request, $0, over: link) }
     }
 
-    /// Returns true if `request` is a read that overtook an earlier request still awaiting a retry.
+    /// Returns true if `request` is a read that overtook a request awaiting a retry or a delete.
     ///
     /// The caller must turn such a read into a miss. If a write overtook earlier requests, this
     /// fails those requests and returns false.
     mutating func hasOvertaken(_ request: PendingRequest) -> Bool {
         func isOvertaken(_ retry: ParkedCommand) -> Bool { request.follows(retry.request) }
+        // A write that got no reply may not have run, and its key is not deleted yet.
+        if waits.parked.reasons[.delete], !request.failure.isOfChange,
+            waits.parked[.delete].contains(where: isOvertaken)
+        {
+            return true
+        }
         guard waits.parked.reasons[.owner], waits.parked[.owner].contains(where: isOvertaken) else {
             return false
         }
