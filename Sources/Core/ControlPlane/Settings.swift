@@ -67,8 +67,6 @@ public struct ControlPlaneSettings: Equatable, Sendable {
     public var handOffPauseLimitMilliseconds = 60_000
     /// Milliseconds that rebalancing waits for a lost member, which may return with its items.
     public var returnMilliseconds = 30_000
-    /// Milliseconds that rebalancing waits after a node has joined, if another one is about to.
-    public var joiningMilliseconds = 2_000
     /// The time that a node has to acknowledge a prefix flush before it is denied a new lease.
     ///
     /// This must be longer than it takes to invalidate copies.

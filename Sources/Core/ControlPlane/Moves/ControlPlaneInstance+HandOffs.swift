@@ -163,13 +163,15 @@ extension ControlPlaneInstance {
         }
     }
 
+    /// The time that balancing waits after a node has joined, if another one is about to.
+    private static let joiningTime = Duration.seconds(2)
+
     /// Returns true if a node has just joined and another one is about to.
     ///
     /// Balancing after each of many nodes would move the same arcs several times.
     private func areMoreJoining(_ topology: Topology, at now: Instant) -> Bool {
-        let gap: Duration = .milliseconds(settings.joiningMilliseconds)
         let hasJoined = leaderState?.arrivals.contains {
-            now < $0.at.advanced(by: gap) && !isNear($0.id)
+            now < $0.at.advanced(by: Self.joiningTime) && !isNear($0.id)
         }
         return hasJoined == true
             && swim.members.contains {
