@@ -33,7 +33,7 @@ extension Store {
 
     /// Moves a loaded value back to flash after it was sent, unless clients have read it twice.
     ///
-    /// One read still counts there, or gets the value a new place if the log will soon pass it.
+    /// A value that was read once keeps that count, or is rewritten if the log will soon pass it.
     public mutating func unload(_ key: RawSpan, hash: KeyHash, at now: Instant) {
         guard let log = flash.device?.log,
             let item = find(key, hash: hash, at: now, notBefore: .lowest), item.isLoaded,

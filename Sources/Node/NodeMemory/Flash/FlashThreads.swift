@@ -37,6 +37,7 @@ package final class FlashThreads: FlashDevice {
     private let (writer, reader): (Wakeup, Wakeup)
     /// True if reads were added since the reader was last woken.
     private let hasNewReads = Atomic(false)
+    /// True once the node has begun to stop.
     private let isStopping = Atomic(false)
     /// The position up to which the writer must write even small pieces.
     private let closed = Atomic<UInt64>(0)
@@ -155,7 +156,7 @@ package final class FlashThreads: FlashDevice {
         return reads.withLock { $0.isStalled(at: now) }
     }
 
-    /// Shorter in a stop, so that the items in memory are handed off before the drain ends.
+    /// A stopping node waits less, so that it can hand off the items in memory in time.
     package var stallLimit: Duration { .seconds(isStopping.load(ordering: .relaxed) ? 2 : 30) }
 
     /// Records that the node has begun to stop.
