@@ -195,10 +195,12 @@ def test_forced_flash_reads_even_the_smallest_value_from_it(tmp_path: Path, monk
 
 def test_large_values_are_read_only_as_fast_as_clients_take_them(tmp_path: Path) -> None:
     keys, size = flash.names("large:", 100), 900_000
-    with Server("kiln", "-t", "1", *flash.options(tmp_path, "128m")) as node, ExitStack() as stack:
+    with Server("kiln", "-t", "1", *flash.options(tmp_path, "256m")) as node, ExitStack() as stack:
         for key in keys:
             flash.store(node, [key], size)
             flash.await_writes(node)
+        # Otherwise the reads would evict the last values, possibly faster than the device takes them.
+        flash.evict(node)
         node.reset_peak()
         before = node.resident_bytes()
         expected = [(key, flash.value_of(key, size)) for key in keys]
@@ -207,6 +209,7 @@ def test_large_values_are_read_only_as_fast_as_clients_take_them(tmp_path: Path)
         for connection in connections:
             connection.send(b"get %b\r\n" % b" ".join(keys))
         with ThreadPoolExecutor(len(connections)) as pool:
-            assert all(pool.map(lambda connection: flash.read_values(connection) == expected, connections))
+            are_whole = list(pool.map(lambda connection: flash.read_values(connection) == expected, connections))
+        assert all(are_whole), node.log()
         # The replies have 360 MB in all.
         assert node.peak_resident_bytes() < before + (150 << 20)
