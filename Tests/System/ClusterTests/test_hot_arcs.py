@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from blackbox.cluster import Cluster
+from blackbox.cluster import Cluster, run_kiln
 from blackbox.waiting import wait_until
 from test_hot_copies import copy_reads, crowd, read, store, value
 
@@ -22,11 +22,15 @@ def all_copy_reads(cluster: Cluster) -> int:
 
 @pytest.fixture
 def ranges(tmp_path) -> Iterator[Cluster]:
-    """Three nodes, each with a range."""
+    """Three nodes, and three ranges that stay where they are."""
     splits = tmp_path / "splits"
     splits.write_text("m\nn\n")
     flags = ["--placement", "range", "--range-splits", str(splits)]
     with Cluster([1, 1, 1], *flags) as cluster:
+        # Ranges are balanced by their items, so the test's first writes could move its range.
+        done = run_kiln("rebalance", "pause", "--server", cluster.nodes[0].name)
+        assert done.returncode == 0, done.stderr
+        cluster.await_ring(3)
         yield cluster
 
 
