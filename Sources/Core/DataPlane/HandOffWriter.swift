@@ -14,9 +14,11 @@ struct HandOffWriter {
     private(set) var count = 0
 
     /// Appends the current state of an item.
+    ///
+    /// A value that was loaded from flash counts as unread, unless it is sent because it `isInUse`.
     mutating func append(
-        _ item: Item, _ attributes: ItemAttributes, lease: HandOffElement.Lease?, at now: Instant,
-        to writer: inout ByteWriter
+        _ item: Item, _ attributes: ItemAttributes, lease: HandOffElement.Lease?,
+        isInUse: Bool = false, at now: Instant, to writer: inout ByteWriter
     ) {
         let (key, value) = (item.keyBytes, item.valueBytes)
         var fields: HandOffElement.Fields = []
@@ -27,7 +29,7 @@ struct HandOffWriter {
         if attributes.clientCAS != 0 { fields.insert(.clientCAS) }
         if attributes.fence != 0 { fields.insert(.fence) }
         if lease != nil { fields.insert(.lease) }
-        if item.wasRead && !item.isLoaded { fields.insert(.wasRead) }
+        if item.wasRead && (isInUse || !item.isLoaded) { fields.insert(.wasRead) }
         writer.reserve(Self.headLimit + key.count + value.count)
         appendHead(
             .item, fields, attributes.state, key.count, value.count, attributes.version.value,

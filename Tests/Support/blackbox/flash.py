@@ -43,10 +43,13 @@ def store(node: Server, keys: Iterable[bytes], size: int = 3000) -> None:
             assert connection.set(key, value_of(key, size), FLAGS) == b"STORED"
 
 
-def evict(node: Server, owners: Sequence[Server] = ()) -> None:
-    """Stores other values until all earlier ones that were not read are in the owners' files."""
+def evict(node: Server, owners: Sequence[Server] = (), until: int = (MEMORY << 20) + BUFFER_BYTES) -> None:
+    """Stores other values until each owner has written so many more bytes to flash.
+
+    By default, all earlier values that were not read are then in the owners' files.
+    """
     owners = owners or [node]
-    count = ((MEMORY << 20) + BUFFER_BYTES) // FILLER_BYTES
+    count = until // FILLER_BYTES
     marks = [number(owner, "extstore_objects_written") + count for owner in owners]
     prefix, value = random.randbytes(4).hex(), value_of(b"filler", FILLER_BYTES)
     with node.connect() as connection:

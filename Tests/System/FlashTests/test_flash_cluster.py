@@ -86,3 +86,28 @@ def test_copying_more_values_than_memory_holds_evicts_no_small_item() -> None:
         assert backup(entry, "page:*").returncode == 0
         protect(entry)
         assert flash.missing(entry, small, 100) == []
+
+
+def test_a_backup_node_rewrites_a_value_that_is_in_use_before_its_log_passes_it() -> None:
+    with FlashCluster([1, 1], "--backup", "session:*") as cluster:
+        owner, keeper = cluster.nodes
+        protect(owner)
+        keys = keys_of(cluster, 0, KEYS[:100])
+        flash.store(owner, keys)
+        flash.evict(owner, cluster.nodes, until=100 << 20)
+        before = flash.number(keeper, "extstore_objects_written")
+        with owner.connect() as client:
+            for key in keys:
+                client.send(b"gat 3600 %b\r\n" % key)
+                assert flash.read_values(client) == [(key, flash.value_of(key))]
+        assert flash.number(keeper, "extstore_objects_written") >= before + len(keys)
+
+
+def test_a_value_that_was_read_once_is_sent_to_its_backup_node_only_once_more() -> None:
+    with FlashCluster([1, 1], "--backup", "session:*") as cluster:
+        protect(cluster.nodes[0])
+        fill(cluster)
+        assert flash.missing(cluster.nodes[0], KEYS) == []
+        before = sum(flash.number(node, "extstore_objects_read") for node in cluster.nodes)
+        flash.evict(cluster.nodes[0], cluster.nodes)
+        assert sum(flash.number(node, "extstore_objects_read") for node in cluster.nodes) <= before + len(KEYS)

@@ -134,7 +134,9 @@ final class FlashBed {
             case 9: load(key, mayWait: size & 1 == 1)
             case 10, 11:
                 finishRead()
-                if size & 1 == 1 { with(key) { store.unload($0, hash: $1, at: now) } }
+                if size & 1 == 1 {
+                    with(key) { store.unload($0, hash: $1, keepsCount: size & 2 == 0, at: now) }
+                }
             case 12: touch(key, flags: UInt32(size % 2))
             case 13: flash.file[(key << 8 | Int(size)) * 61 % flash.file.count] ^= verb | 1
             case 14: flash.isStalled = size < 16

@@ -163,7 +163,7 @@ struct FlashTests {
         bed.store.noteRead(try #require(bed.item(key)), at: bed.now)
         bed.load(key)
         bed.finishRead()
-        bed.with(key) { bed.store.unload($0, hash: $1, at: bed.now) }
+        bed.with(key) { bed.store.unload($0, hash: $1, keepsCount: true, at: bed.now) }
     }
 
     @Test func aValueThatIsSentAfterEachReadReturnsToMemoryAtItsSecond() throws {

@@ -196,7 +196,7 @@ public struct BackupSource {
         while let entry = changes.next, writer.count - start < Self.messageBytes {
             awaitsFlash = store.awaitsValue(ofFirst: changes.unsentKeys, mayWait: false, at: now)
             if awaitsFlash { break }
-            elements.append(stateOf: entry.key, &store, &fills, to: &writer)
+            elements.append(stateOf: entry.key, for: .change, &store, &fills, to: &writer)
             changes.advance()
         }
         if from != nil {
@@ -206,11 +206,12 @@ public struct BackupSource {
             writer.truncate(to: start)
             return false
         }
+        let cause: BackupWriter.Cause = from?.isRefresh == true ? .refresh : .scan
         if from != nil, let key = scan.takeLarge() {
-            elements.append(stateOf: key, &store, &fills, to: &writer)
+            elements.append(stateOf: key, for: cause, &store, &fills, to: &writer)
         } else if from != nil {
             for (item, hash, bound) in scan.step(&store, plan, room: Self.messageBytes, at: now) {
-                elements.append(item, hash, bound: bound, &fills, to: &writer)
+                elements.append(item, hash, bound: bound, for: cause, &fills, to: &writer)
             }
         }
         // The last message of a scan is sent even if it is empty, to show that the node answers.
@@ -229,6 +230,9 @@ public struct BackupSource {
 
 /// Writes the elements of one backup message.
 private struct BackupWriter {
+    /// The reason for which an item is sent.
+    enum Cause { case change, scan, refresh }
+
     private let plan: BackupPlan
     private let now: Instant
     private var elements = HandOffWriter()
@@ -239,7 +243,7 @@ private struct BackupWriter {
 
     /// Appends the current state of a key, unless the plan no longer covers it.
     mutating func append(
-        stateOf key: [UInt8], _ store: inout Store, _ fills: inout FillLeases,
+        stateOf key: [UInt8], for cause: Cause, _ store: inout Store, _ fills: inout FillLeases,
         to writer: inout ByteWriter
     ) {
         let hash = KeyHash(of: key.span.bytes)
@@ -248,12 +252,13 @@ private struct BackupWriter {
         guard let item = store.find(key.span.bytes, hash: hash, at: now, notBefore: lowest) else {
             return elements.append(removed: key, to: &writer)
         }
-        append(item, hash, bound: bound, &fills, to: &writer)
-        if item.isLoaded { store.unload(key.span.bytes, hash: hash, at: now) }
+        append(item, hash, bound: bound, for: cause, &fills, to: &writer)
+        guard item.isLoaded else { return }
+        store.unload(key.span.bytes, hash: hash, keepsCount: cause == .change, at: now)
     }
 
     mutating func append(
-        _ item: Item, _ hash: KeyHash, bound: Version, _ fills: inout FillLeases,
+        _ item: Item, _ hash: KeyHash, bound: Version, for cause: Cause, _ fills: inout FillLeases,
         to writer: inout ByteWriter
     ) {
         var attributes = item.attributes
@@ -264,6 +269,7 @@ private struct BackupWriter {
             attributes.clientCAS = attributes.cas
             attributes.version = attributes.version.renewed(in: bound.epoch)
         }
-        elements.append(item, attributes, lease: lease, at: now, to: &writer)
+        elements.append(
+            item, attributes, lease: lease, isInUse: cause != .scan, at: now, to: &writer)
     }
 }

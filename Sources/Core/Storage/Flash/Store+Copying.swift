@@ -33,15 +33,18 @@ extension Store {
 
     /// Moves a loaded value back to flash after it was sent, unless clients have read it twice.
     ///
-    /// A value that was read once keeps that count, or is rewritten if the log will soon pass it.
-    public mutating func unload(_ key: RawSpan, hash: KeyHash, at now: Instant) {
+    /// A value that was read once is rewritten if the log will soon pass it. Otherwise it keeps
+    /// that count if `keepsCount` is true; a scan for read items must not find it again.
+    public mutating func unload(
+        _ key: RawSpan, hash: KeyHash, keepsCount: Bool = false, at now: Instant
+    ) {
         guard let log = flash.device?.log,
             let item = find(key, hash: hash, at: now, notBefore: .lowest), item.isLoaded,
             let place = item.layout.place
         else { return }
         let (wasRead, least) = (Index.frequency(item.word) > 0, FlashPlace.valueBytes.lowerBound)
         demote(key, hash: hash, to: wasRead ? nil : place, least: least, at: now)
-        if wasRead, log.isRecent(place),
+        if keepsCount, wasRead, log.isRecent(place),
             let reference = find(key, hash: hash, at: now, notBefore: .lowest)
         {
             noteUse(reference)
