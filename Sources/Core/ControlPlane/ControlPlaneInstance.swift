@@ -253,7 +253,9 @@ public struct ControlPlaneInstance: Sendable {
         if let topology = state.topology {
             settled.begin(at: topology)
             if let predecessor { settled.learn(predecessor.settledEpoch) }
-            effects.append(.install(TableUpdate(topology, flushes: knownFlushes)))
+            var first = TableUpdate(topology, flushes: knownFlushes)
+            first.expectedBackups = BackupList(addedBy: persisted.entries)
+            effects.append(.install(first))
             effects.append(.pinsChanged(state.pins.pins))
         }
         effects.append(.remember(self.identity))

@@ -9,6 +9,8 @@ public struct TableUpdate: Equatable, Sendable {
     public let topology: Topology
     /// The prefix flushes so far.
     public let flushes: ClusterFlushes
+    /// In a process's first update, the prefixes that its log backs up beyond this table.
+    public var expectedBackups: BackupList?
 
     /// Creates an update.
     public init(_ topology: Topology, flushes: ClusterFlushes = ClusterFlushes()) {

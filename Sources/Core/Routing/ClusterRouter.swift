@@ -271,7 +271,11 @@ public struct ClusterRouter: ~Copyable {
     /// Applies new flushes, and installs the routing table if it has changed.
     ///
     /// Nothing is served under a new table until the serve lease has been read again.
-    public mutating func install(_ next: ServeGate, _ own: OwnHandOffs, _ flushes: ClusterFlushes) {
+    public mutating func install(
+        _ next: ServeGate, _ own: OwnHandOffs, _ flushes: ClusterFlushes,
+        expectedBackups: BackupList? = nil
+    ) {
+        if let expectedBackups { backups.expected.list = expectedBackups }
         var areCopied = false
         host.forEach(of: host.loop, among: host.loops) { if $0.learn(flushes) { areCopied = true } }
         if areCopied { host.notify(.flushedCopies) }

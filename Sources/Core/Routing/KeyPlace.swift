@@ -17,7 +17,7 @@ public enum KeyPlace: Equatable, Sendable {
     case unsettled
     /// Another node owns the key, and the request has already been forwarded once.
     case moved
-    /// The connection is paused, because its write must wait for a flush or for the first table.
+    /// The connection is paused, because its write must wait for a flush.
     case paused
 
     /// Creates a place from the serve gate's decision about a key.

@@ -5,7 +5,7 @@ import socket
 import threading
 import time
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 
 import pytest
 
@@ -153,6 +153,49 @@ def test_a_write_to_a_paused_owner_fails_without_closing_the_connection():
         with entry.connect() as client, paused(cluster.nodes[1]):
             assert client.set(key, b"new") == b"SERVER_ERROR outcome unknown"
             assert client.get(key) == b"of " + key
+
+
+def test_a_node_that_starts_with_a_table_from_before_the_backups_neither_misses_nor_destroys_them():
+    with Cluster([1, 1, 1]) as cluster:
+        assert backup(cluster.nodes[1], "session:*", "--wait").returncode == 0
+        wait_until(lambda: cluster.nodes[0].verb("backup")["prefixes"], "the list is in the first node's log")
+        read, written = SESSIONS[:2]
+        fill(cluster.nodes[1], [read, written])
+        cluster.nodes[0].kill()
+        cluster.await_ring(2)
+        with ExitStack() as stack:
+            with paused(cluster.nodes[1]), paused(cluster.nodes[2]):
+                cluster.restart(0)
+                node = cluster.nodes[0]
+                wait_until(lambda: node.statistics("cluster")["cluster_epoch"] != "0", "the old table is installed")
+                reader, writer, other = (stack.enter_context(node.connect()) for _ in range(3))
+                reader.send(b"mg %b s\r\n" % read)
+                writer.send(b"set %b 0 0 3\r\nnew\r\n" % written)
+                assert other.set(b"row:1", b"1") == b"NOT_STORED"
+            assert (reader.read_line(), writer.read_line()) == (b"HD s%d" % len(b"of " + read), b"STORED")
+            assert writer.get(written) == b"new"
+
+
+def test_a_read_that_may_wait_for_a_fill_still_reaches_the_backup_node():
+    with Cluster([1, 1, 1], "--backup", "session:*", "--fill-wait", "session:=500") as cluster:
+        entry = cluster.nodes[0]
+        protect(entry)
+        keys = keys_of(cluster, 1, SESSIONS)[:3]
+        fill(entry, keys)
+        with paused(cluster.nodes[1]):
+            assert missing(entry, keys) == []
+
+
+def test_without_a_majority_every_read_of_one_key_fails_instead_of_missing():
+    with Cluster([1, 1, 1], "--backup", "session:*") as cluster, ExitStack() as stack:
+        entry = cluster.nodes[0]
+        protect(entry)
+        with paused(cluster.nodes[1]), paused(cluster.nodes[2]):
+            wait_until(lambda: entry.statistics("cluster")["cluster_serve_lease_ms"] == "0", "the lease has ended")
+            clients = [stack.enter_context(entry.connect()) for _ in range(3)]
+            for client, line in zip(clients, (b"get %b", b"mg %b v q", b"mg %b v N30"), strict=True):
+                client.send(line % keys_of(cluster, 0, SESSIONS)[0] + b"\r\n")
+            assert [client.read_line().split()[0] for client in clients] == [b"SERVER_ERROR"] * 3
 
 
 def test_changing_the_list_and_restarting_in_place_under_load_fail_no_request():

@@ -316,19 +316,20 @@ import Testing
         #expect(route == .member(2, isToHolder: false))
     }
 
-    @Test func aWriteWaitsBrieflyForTheFirstTable() {
+    @Test(arguments: [true, false]) func aCommandWaitsBrieflyForTheFirstTable(isRead: Bool) {
         var router = ClusterRouter(bench.host, id: Bench.member(0).id, bootID: 1)
         var connection = RoutedConnection(1)
-        let places = [0, 100, 250].map { (milliseconds: Int64) in
+        let command = bench.command(isRead ? "get \(key)\r\n" : set)
+        let routes = [0, 100, 250].map { (milliseconds: Int64) in
             bench.host.now = bench.now.advanced(by: .milliseconds(milliseconds))
             router.beginTurn(at: bench.clocks)
-            return withUnsafePointer(to: bench.command(set)) { command in
-                Array(key.utf8).withUnsafeBytes {
-                    router.place(command, $0, bench.hash(key), of: &connection)
-                }
+            return Array(key.utf8).withUnsafeBytes {
+                let place = router.place([command], $0, bench.hash(key), of: &connection)
+                return router.route(
+                    [command], $0, bench.hash(key), place, isAlone: true, of: &connection)
             }
         }
-        #expect(places == [.paused, .paused, .withheld])
+        #expect(routes == [nil, nil, .refused(.withheld)])
     }
 
     // MARK: Writes that were sent
@@ -360,6 +361,27 @@ import Testing
         #expect(
             bench.take(client) == "SERVER_ERROR outcome unknown\r\n"
                 && bench.host.outages.count == 1)
+    }
+
+    @Test(arguments: [
+        ("get KEY", "VALUE KEY 0 1\r\n1\r\nEND", "END"),
+        ("gat 60 KEY", "VALUE KEY 0 1\r\n1\r\nEND", "SERVER_ERROR outcome unknown"),
+        ("incr KEY 1", "2", "SERVER_ERROR outcome unknown"), ("touch KEY 60", "TOUCHED", "TOUCHED"),
+    ])
+    func noReplyShowsTheValueFromBeforeALostWrite(command: String, owners: String, clients: String)
+        throws
+    {
+        func line(_ text: String) -> String { text.replacing("KEY", with: key) + "\r\n" }
+        bench.forward(line("set KEY 0 0 1 noreply\r\nx"), of: client, to: 1)
+        _ = try next(1)
+        bench.close(1)
+        bench.open(1)
+        bench.forward(line(command), of: client, to: 1)
+        let requests = pass(60, awake: [1])[1] ?? []
+        reply(1, try #require(requests.first { $0.text == line(command) }), line(owners))
+        reply(1, try #require(requests.first { $0.text.hasPrefix("md") }), "HD\r\n")
+        pass(1_000, awake: [1])
+        #expect(bench.take(client) == line(clients))
     }
 
     @Test(arguments: [("set", "", "STORED"), ("add", " C0", "SERVER_ERROR outcome unknown")])

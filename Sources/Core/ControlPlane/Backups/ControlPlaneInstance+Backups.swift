@@ -1,6 +1,7 @@
 // Passes an owner's reports on its backup to the log.
 import Placement
 import Primitives
+import Raft
 import SWIM
 
 extension ControlPlaneInstance {
@@ -22,5 +23,20 @@ extension ControlPlaneInstance {
             case .stuck: topology.members.count { $0.weight > 0 && !$0.isNear } > 2
             }
         if isNews { propose(.backup(report, of: id), for: .backup, at: now, &effects) }
+    }
+}
+
+extension BackupList {
+    /// Collects the prefixes that log entries add and do not remove, committed or not.
+    init(addedBy entries: [RaftInstance.Entry]) {
+        var prefixes: [[UInt8]] = []
+        // An unreadable entry stops the node when it is applied.
+        for case .command(let bytes) in entries.lazy.map(\.payload) {
+            guard case .backUp(let added, let removed) = try? Command(protobuf: bytes) else {
+                continue
+            }
+            prefixes = prefixes.filter { !removed.contains($0) } + added
+        }
+        self.init(prefixes)
     }
 }

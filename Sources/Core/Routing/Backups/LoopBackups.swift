@@ -23,6 +23,7 @@ struct LoopBackups {
     private(set) var plan: BackupPlan?
     var stream = BackupStream()
     var held = HeldReplies()
+    var expected = ExpectedBackups()
     /// True if the request being parsed asks this node as the backup node of its key.
     var isAskedAsBackup = false
     /// One bit for each event loop that has changes to send or replies to release.

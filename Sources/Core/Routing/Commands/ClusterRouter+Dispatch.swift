@@ -93,8 +93,7 @@ extension ClusterRouter {
         let queue = queue(of: &connection)
         let isChosen = isChosen(command.key)
         // Only the owner knows of a fill, so a read that may need the backup node waits for none.
-        if let fillMilliseconds, fillMilliseconds > 0,
-            !isChosen || forwarder.links.inFlight(at: member) != .max,
+        if let fillMilliseconds, fillMilliseconds > 0, !isChosen,
             awaitFill(command, milliseconds: fillMilliseconds, of: queue, behind: &reply)
         {
             return .awaitsFill

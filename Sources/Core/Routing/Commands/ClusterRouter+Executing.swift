@@ -45,20 +45,7 @@ extension ClusterRouter {
         {
             return .paused
         }
-        if gate == nil && !isRead && mustWaitForFirstTable(&connection) { return .paused }
         return place(key, hash, isRead: isRead, isPeer: connection.isPeer)
-    }
-
-    /// Pauses a client briefly and returns true if this node has just started and has no table.
-    ///
-    /// The table says whether the client's write may get a soft answer.
-    @usableFromInline
-    mutating func mustWaitForFirstTable(_ connection: inout RoutedConnection) -> Bool {
-        guard !connection.isPeer, forwarder.outages.isStarting(at: now.instant) else {
-            return false
-        }
-        let queue = queue(of: &connection)
-        return forwarder.mustWaitForTable(1, queue)
     }
 
     @usableFromInline @inline(never)

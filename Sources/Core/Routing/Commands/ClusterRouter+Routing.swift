@@ -39,7 +39,13 @@ extension ClusterRouter {
         _ command: UnsafePointer<Command>, _ key: UnsafeRawBufferPointer, _ hash: KeyHash,
         _ place: KeyPlace, isAlone: Bool, of connection: inout RoutedConnection
     ) -> KeyRoute? {
-        if case .paused = place { return nil }
+        switch place {
+        case .paused: return nil
+        case .withheld where waitsForFirstTable(&connection): return nil
+        case .unsettled where isExpectedAsChosen(key, connection):
+            return waitsForCurrentTable(&connection) ? nil : .refused(.withheld)
+        default: break
+        }
         if outages.returnWait.isActive, waitsForReturn(key, hash, &connection) { return nil }
         let route = chooseRoute(
             command, key.bytes, hash, place, isAlone: isAlone, of: connection.queue)
@@ -58,6 +64,18 @@ extension ClusterRouter {
             return mayMiss || hasCopy(key, hash, of: connection.queue)
                 || admit(to: owner, isRead: true, &connection) ? route : nil
         }
+    }
+
+    /// Pauses a client briefly and returns true if this node has just started and has no table.
+    ///
+    /// The table says whether the key is chosen, and whether a write may get a soft answer.
+    @inline(never)
+    private mutating func waitsForFirstTable(_ connection: inout RoutedConnection) -> Bool {
+        guard gate == nil, !connection.isPeer, forwarder.outages.isStarting(at: now.instant) else {
+            return false
+        }
+        let number = queue(of: &connection)
+        return forwarder.mustWaitForTable(1, number)
     }
 
     /// Pauses a client briefly and returns true if this node is about to get its key back.

@@ -206,11 +206,13 @@ struct DeferredCommands: ~Copyable {
             isUnordered: false, at: forwarder.now)
         guard !result.isUnconfirmed else { return forwarder.answerFailure(request, isKnown: false) }
         if let text = result.text(isWhole: !reply.isPart) {
-            if !forwarder.hasOvertaken(request) {
-                let shown = reply.command.failure == .silent ? [] : text
-                return forwarder.replies.complete(reply.slot, of: reply.connection, with: shown)
+            guard !forwarder.hasOvertaken(request) else {
+                return forwarder.answerFailure(request, isKnown: !request.failure.isOfChange)
             }
-        } else if !reply.isPart && !reply.isOvertaken {
+            let shown = reply.command.failure == .silent ? [] : text
+            return forwarder.replies.complete(reply.slot, of: reply.connection, with: shown)
+        }
+        if !reply.isPart && !reply.isOvertaken {
             // Another node may own the key by now, so retry the command like a forwarded one.
             queue.pointee.setReserved(reply.slot, false)
             if forwarder.keepForRetry(request, result.command, epoch: 0) { return }

@@ -62,6 +62,9 @@ public enum ForwardFailure: UInt8, Sendable {
         }
     }
 
+    /// True if the client cannot tell the failure from a key without an item.
+    var isMiss: Bool { !isOfChange || self == .filling || self == .fillingValue }
+
     /// The error for a key that this node owns but cannot serve, because it has no serve lease.
     public static let withheld: StaticString = "SERVER_ERROR no serve lease\r\n"
 

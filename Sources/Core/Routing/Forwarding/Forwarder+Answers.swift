@@ -54,11 +54,13 @@ extension Forwarder {
 
     /// Delivers the reply to a request to its client.
     mutating func complete(
-        _ request: PendingRequest, with payload: UnsafeRawBufferPointer
+        _ request: PendingRequest, with payload: UnsafeRawBufferPointer, isSoft: Bool = false
     ) {
         guard let queue = replies.connections.find(request.connection) else { return }
         replies.markDirty(queue)
-        guard !hasOvertaken(request) else { return answerFailure(request, isKnown: true) }
+        guard !hasOvertaken(request, isSoft: isSoft) else {
+            return answerFailure(request, isKnown: !request.failure.isOfChange)
+        }
         // If an owner answers its share of a multi-key read with an error, treat its keys as
         // misses.
         var bytes = request.isPart ? PeerReply(payload).hits : payload
@@ -97,7 +99,7 @@ extension Forwarder {
         }
         let echo = queue.pointee[echoOf: request.slot]
         // A miss would tell the client that a chosen key has no item.
-        let isMiss = request.failure == .end || request.failure == .metaMiss
+        let isMiss = request.failure.isMiss && !request.isPart
         let failure = request.isChosen && isMiss ? .error : request.failure
         let text = failure.reply(isKnown: isKnown, repeating: echo)
         for slot in request.slot..<request.slot + Int(request.readCount) {

@@ -69,14 +69,14 @@ extension Forwarder {
         retry.text.withUnsafeBytes { _ = dispatch(request, $0, over: link) }
     }
 
-    /// Returns true if `request` is a read that overtook a request awaiting a retry or a delete.
+    /// Returns true if a reply could show a value that an earlier, waiting write has replaced.
     ///
-    /// The caller must turn such a read into a miss. If a write overtook earlier requests, this
-    /// fails those requests and returns false.
-    mutating func hasOvertaken(_ request: PendingRequest) -> Bool {
+    /// The caller must then fail the request, which makes a read miss. If a write overtook requests
+    /// that await a retry, this fails those requests and returns false. A soft answer has no value.
+    mutating func hasOvertaken(_ request: PendingRequest, isSoft: Bool = false) -> Bool {
         func isOvertaken(_ retry: ParkedCommand) -> Bool { request.follows(retry.request) }
         // A write that got no reply may not have run, and its key is not deleted yet.
-        if waits.parked.reasons[.delete], !request.failure.isOfChange,
+        if waits.parked.reasons[.delete], !isSoft, request.showsValue,
             waits.parked[.delete].contains(where: isOvertaken)
         {
             return true

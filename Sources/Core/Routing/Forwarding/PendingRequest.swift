@@ -103,6 +103,14 @@ struct PendingRequest: Sendable {
     /// The number of values that the reply may contain.
     var readKeys: Int { verb.mayReturnValue ? Int(max(readCount, keyCount)) : 0 }
 
+    /// True if the reply contains the key's value, or a number that is computed from it.
+    var showsValue: Bool {
+        switch verb {
+        case .gat, .gats, .metaGet, .incr, .decr, .metaArithmetic: true
+        default: !failure.isOfChange
+        }
+    }
+
     /// Adds a read to this batch.
     mutating func addRead(of hash: KeyHash) {
         readCount &+= 1

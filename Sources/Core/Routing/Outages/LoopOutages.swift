@@ -31,7 +31,7 @@ struct LoopOutages {
     private let seen = OwedKeys()
     /// True if the node owed any delete, or was reopening, when the event loop last read its clock.
     private var isOwing = false
-    private var isReopening = false
+    private(set) var isReopening = false
 
     init(_ host: any RouterHost) {
         self.host = host
@@ -133,7 +133,7 @@ struct LoopOutages {
         _ forwarder: inout Forwarder
     ) {
         forwarder.effects.append(.finished(FinishedRequest(request, result, at: forwarder.now)))
-        text.withUnsafeBytes { forwarder.complete(request, with: $0) }
+        text.withUnsafeBytes { forwarder.complete(request, with: $0, isSoft: true) }
     }
 
     /// Turns the waiting writes of a closed connection into owed deletes.

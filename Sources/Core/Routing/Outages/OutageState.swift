@@ -25,7 +25,7 @@ struct OutageState {
     var isHolding = false
     /// True if the serve lease has run out since the links were last checked.
     private(set) var hasLostLease = false
-    private var firstWrite: Instant?
+    private var firstCommand: Instant?
     private var hasLease = true
     /// True once the links have been checked after the lease was last read.
     var isChecked = false
@@ -39,10 +39,10 @@ struct OutageState {
         isWatchful = isEnabled || hasBackups
     }
 
-    /// Returns true for a second after the first write that found no routing table.
+    /// Returns true for a second after the first command that found no routing table.
     mutating func isStarting(at now: Instant) -> Bool {
-        let began = firstWrite ?? now
-        firstWrite = began
+        let began = firstCommand ?? now
+        firstCommand = began
         return now < began.advanced(by: .seconds(1))
     }
 

@@ -27,7 +27,7 @@ public enum WaitReason: UInt8, CaseIterable, Sendable {
     case flush
     /// A hand-off must catch up with this client's writes.
     case handOff
-    /// This node was paused or cut off, and must get its arcs back.
+    /// This node was paused, cut off or restarted, and must catch up with the cluster.
     case arcs
     /// The event loop must have memory for the large value that the client is sending.
     case buffer
@@ -65,7 +65,7 @@ public enum WaitReason: UInt8, CaseIterable, Sendable {
         // If the cluster cannot complete a flush in this time, the node resumes normal service.
         case .flush: .seconds(1)
         case .handOff: .milliseconds(5)
-        // The command is then placed again; `ReturnWait` limits the whole wait.
+        // The command is then placed again; `ReturnWait` or `ExpectedBackups` limits the wait.
         case .arcs: .milliseconds(10)
         case .opening: .nanoseconds(PendingRequest.timeoutNanoseconds)
         case .restart, .owner, .delete: .nanoseconds(Outage.limitNanoseconds)

@@ -15,7 +15,8 @@ extension PeerTraffic {
     ) {
         // First send the replies built under the previous table.
         clients.deliver(&router)
-        router.install(table.gate, table.handOffs, table.flushes)
+        router.install(
+            table.gate, table.handOffs, table.flushes, expectedBackups: table.expectedBackups)
         carryOut(&clients, &router)
         shared.cluster?.acknowledge()
     }

@@ -283,7 +283,7 @@ final class ControlThread {
             if let former, former.epoch == news.topology.epoch {
                 ClusterTable(former, news.flushes)
             } else {
-                ClusterTable(table(of: news.topology), news.flushes, bootID: cluster.bootID)
+                ClusterTable(table(of: news.topology), news, bootID: cluster.bootID)
             }
         cluster.table.withLock { $0 = made }
         sendToAllLoops(.install(made))

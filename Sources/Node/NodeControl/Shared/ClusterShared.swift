@@ -18,19 +18,21 @@ package final class ClusterTable: Sendable {
     package let handOffs: OwnHandOffs
     /// The prefix flushes up to and including this table's epoch.
     package let flushes: ClusterFlushes
+    /// In the process's first table, the prefixes that its log backs up beyond that table.
+    package let expectedBackups: BackupList?
 
     /// Prepares a table for the process with boot ID `bootID`.
-    init(_ table: RoutingTable, _ flushes: ClusterFlushes, bootID: UInt64) {
+    init(_ table: RoutingTable, _ update: TableUpdate, bootID: UInt64) {
         gate = ServeGate(table)
         handOffs = OwnHandOffs(table, bootID: bootID)
-        self.flushes = flushes
+        (flushes, expectedBackups) = (update.flushes, update.expectedBackups)
     }
 
     /// The same table, with later flushes.
     init(_ table: ClusterTable, _ flushes: ClusterFlushes) {
         gate = table.gate
         handOffs = table.handOffs
-        self.flushes = flushes
+        (self.flushes, expectedBackups) = (flushes, nil)
     }
 
     package var topology: Topology { gate.table.topology }

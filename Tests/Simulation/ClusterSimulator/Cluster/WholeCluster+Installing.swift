@@ -86,7 +86,7 @@ extension WholeCluster {
         }
         loop.router.install(
             ServeGate(table), OwnHandOffs(table, bootID: process.bootID),
-            flushes(news.flushes, for: loop, process))
+            flushes(news.flushes, for: loop, process), expectedBackups: news.expectedBackups)
         try judgeDepartures(in: table, of: loop)
         try carryOut(loop)
         if isNew {

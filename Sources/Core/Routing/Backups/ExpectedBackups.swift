@@ -1,0 +1,33 @@
+// A node starts with the table of its snapshot, which may be older than the list of backups.
+//
+// By that table, a read of a chosen key would miss, and a write would get a soft answer whose owed
+// delete destroys the item. So these commands wait until the node has caught up.
+import Placement
+import Primitives
+
+/// The prefixes that this process found in its log, and the time until which their keys wait.
+struct ExpectedBackups {
+    var list = BackupList()
+    fileprivate var end: Instant?
+}
+
+extension ClusterRouter {
+    /// Returns true if a client's key is probably chosen, although this loop's table denies that.
+    @inline(never)
+    func isExpectedAsChosen(_ key: UnsafeRawBufferPointer, _ connection: RoutedConnection) -> Bool {
+        outages.isReopening && !connection.isPeer && backups.expected.list.contains(key.bytes)
+            && !isChosen(key)
+    }
+
+    /// Pauses a client briefly, or returns false if commands have waited as long as for an owner.
+    @inline(never)
+    mutating func waitsForCurrentTable(_ connection: inout RoutedConnection) -> Bool {
+        let limit = Duration.nanoseconds(Outage.limitNanoseconds)
+        let end = backups.expected.end ?? now.instant.advanced(by: limit)
+        backups.expected.end = end
+        guard now.instant < end else { return false }
+        let number = queue(of: &connection)
+        forwarder.pause(number, for: .arcs, on: 0)
+        return true
+    }
+}
