@@ -30,6 +30,11 @@ extension Store {
         max(itemSizeLimit, max(heldBytes, configuration.shareBytes) / 2)
     }
 
+    /// Returns true if the values still being received leave no room for one of this size.
+    public func hasTooManyPending(forBytes bytes: Int) -> Bool {
+        counts.pendingBytes > 0 && counts.pendingBytes + bytes > pendingLimit
+    }
+
     /// Reserves space for an incoming value, until ``commit`` or ``abort(_:)``.
     ///
     /// - Throws: ``StoreError``, including when values still being received use too much memory.
@@ -39,7 +44,7 @@ extension Store {
         let shape = ItemShape(
             keyCount: key.byteCount, valueCount: valueCount, attributes: attributes,
             hasRoomForEnd: !configuration.evicts)
-        guard counts.pendingBytes == 0 || counts.pendingBytes + shape.bytes <= pendingLimit else {
+        guard !hasTooManyPending(forBytes: shape.bytes) else {
             counts.outOfMemory &+= 1
             throw .outOfMemory
         }

@@ -101,8 +101,8 @@ package struct AddressRange: Sendable {
 
     /// Makes the usable 2 MiB at `address` one huge page, and returns false if that fails.
     ///
-    /// This takes half a millisecond if they are untouched. Otherwise it copies them, and every
-    /// thread that uses them waits.
+    /// This takes up to a few milliseconds if they are untouched. Otherwise it copies them, and
+    /// every thread that uses them waits.
     package static func makeHugePage(at address: UInt) -> Bool {
         let start = UnsafeMutableRawPointer(bitPattern: address)
         // The kernel converts only a range that has a page.

@@ -16,6 +16,8 @@ package final class SharedPool: Sendable {
         var infos: AddressRange
         /// The first 2 MiB part of the file that was not checked for a huge page since its use.
         var nextPage = 0
+        /// The end address of the huge pages that were created ahead of use.
+        var preparedEnd: UInt = 0
         /// The bytes at the start of the range in which the kernel may not create huge pages.
         var protectedBytes = 0
         /// The number of consecutive failures to create a huge page.
@@ -257,7 +259,7 @@ package final class SharedPool: Sendable {
             if done > end {
                 // The cache has stopped growing or reached its limit, so release the surplus.
                 giveBack(end, Int(done - end))
-                done = end
+                (done, state.preparedEnd) = (end, min(end, state.preparedEnd))
             }
             guard state.makeUsable(next.upperBound) else { return (first, first) }
             return (max(done, first), end)
@@ -265,8 +267,11 @@ package final class SharedPool: Sendable {
         guard start < end else { return }
         // One page per call, so that other threads can change the memory map in between.
         for page in stride(from: start, to: end, by: Int(size)) {
-            if makeHugePage(at: page) { continue }
-            _ = kiln_populate(UnsafeMutableRawPointer(bitPattern: page), size)
+            if makeHugePage(at: page) {
+                state.withLock { $0.preparedEnd = page + size }
+            } else {
+                _ = kiln_populate(UnsafeMutableRawPointer(bitPattern: page), size)
+            }
         }
         done = end
     }
@@ -290,12 +295,13 @@ package final class SharedPool: Sendable {
 
     /// Creates the huge pages that begin in slots which are used for the first time.
     ///
-    /// They already exist, unless clients have outrun ``prepareMemory(_:)``.
+    /// They already exist, unless clients have outrun ``prepareMemory(_:)``. Those are skipped,
+    /// because the kernel waits for all other processors even if there is nothing to do.
     private func makeHugePages(_ slots: Range<Int>, _ state: inout State) {
         let size = UInt(AddressRange.hugePageBytes)
         let first = (address(of: slots.lowerBound) + size - 1) & ~(size - 1)
         for page in stride(from: first, to: address(of: slots.upperBound), by: Int(size))
-        where asksForHugePages(state) {
+        where page >= state.preparedEnd && asksForHugePages(state) {
             state.refusals = AddressRange.makeHugePage(at: page) ? 0 : state.refusals + 1
         }
     }

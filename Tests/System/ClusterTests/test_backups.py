@@ -2,6 +2,7 @@
 
 import json
 import socket
+import struct
 import threading
 import time
 from collections.abc import Iterator
@@ -159,8 +160,8 @@ def test_a_node_that_starts_with_a_table_from_before_the_backups_neither_misses_
     with Cluster([1, 1, 1]) as cluster:
         assert backup(cluster.nodes[1], "session:*", "--wait").returncode == 0
         wait_until(lambda: cluster.nodes[0].verb("backup")["prefixes"], "the list is in the first node's log")
-        read, written = SESSIONS[:2]
-        fill(cluster.nodes[1], [read, written])
+        read, written, abandoned = SESSIONS[:3]
+        fill(cluster.nodes[1], SESSIONS[:3])
         cluster.nodes[0].kill()
         cluster.await_ring(2)
         with ExitStack() as stack:
@@ -171,9 +172,34 @@ def test_a_node_that_starts_with_a_table_from_before_the_backups_neither_misses_
                 reader, writer, other = (stack.enter_context(node.connect()) for _ in range(3))
                 reader.send(b"mg %b s\r\n" % read)
                 writer.send(b"set %b 0 0 3\r\nnew\r\n" % written)
-                assert other.set(b"row:1", b"1") == b"NOT_STORED"
+                with node.connect() as impatient:
+                    impatient.send(b"set %b 0 0 3\r\nnew\r\n" % abandoned)
+                    assert other.set(b"row:1", b"1") == b"NOT_STORED"
+                    time.sleep(0.1)  # A hang-up counts as a timeout after 0.4 s.
             assert (reader.read_line(), writer.read_line()) == (b"HD s%d" % len(b"of " + read), b"STORED")
             assert writer.get(written) == b"new"
+            assert writer.get(abandoned) in (b"of " + abandoned, b"new")
+
+
+@pytest.mark.parametrize("is_binary", [False, True])
+def test_a_client_that_gives_up_in_a_stall_does_not_destroy_its_item(is_binary):
+    with Cluster([1, 1, 1], "--backup", "session:*") as cluster:
+        node = cluster.nodes[1]
+        protect(node)
+        keys = [keys_of(cluster, owner, SESSIONS)[0] for owner in (1, 2)]
+        fill(node, keys)
+        clients = [node.connect() for _ in keys]
+        # The node has accepted the clients once it answers a later connection.
+        before = int(node.statistics()["curr_connections"])
+        with paused(node):
+            for client, key in zip(clients, keys, strict=True):
+                head = struct.pack(">BBH4BI12x", 0x80, 1, len(key), 8, 0, 0, 0, 8 + len(key) + 3)
+                client.send(head + bytes(8) + key + b"new" if is_binary else b"set %b 0 0 3\r\nnew\r\n" % key)
+                client.close()
+            time.sleep(0.5)  # The length of the stall.
+        wait_until(lambda: int(node.statistics()["curr_connections"]) < before, "the node has read the writes")
+        with node.connect() as client:
+            assert [key for key in keys if client.get(key) not in (b"of " + key, b"new")] == []
 
 
 def test_a_read_that_may_wait_for_a_fill_still_reaches_the_backup_node():
@@ -182,8 +208,10 @@ def test_a_read_that_may_wait_for_a_fill_still_reaches_the_backup_node():
         protect(entry)
         keys = keys_of(cluster, 1, SESSIONS)[:3]
         fill(entry, keys)
-        with paused(cluster.nodes[1]):
+        with entry.connect() as client, paused(cluster.nodes[1]):
+            client.send(b"mg %b P500\r\n" % keys[0])
             assert missing(entry, keys) == []
+            assert client.read_line() == b"HD"
 
 
 def test_without_a_majority_every_read_of_one_key_fails_instead_of_missing():

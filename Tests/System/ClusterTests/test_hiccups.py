@@ -99,3 +99,15 @@ def test_a_read_that_waited_for_a_removed_node_finds_all_its_items() -> None:
             assert hits == len(keys) or time.monotonic() - woken > 2.9
             wait_until(lambda: all(map(client.get, keys)), "all its items are back")
         assert cluster.owners(KEYS) == owners
+
+
+def test_a_write_that_waits_for_its_owner_does_not_spoil_the_commands_on_other_keys() -> None:
+    with Cluster([1, 1, 1]) as cluster, cluster.nodes[0].connect() as client:
+        owners = cluster.owners([f"key{number}" for number in range(100)])
+        stalled, healthy = ([key.encode() for key in owners if owners[key] == number] for number in (1, 2))
+        assert {client.set(key, b"v") for key in healthy[:2]} == {b"STORED"}
+        with paused(cluster.nodes[1]):
+            assert client.get(stalled[0]) is None
+            client.send(b"delete %b noreply\r\ngat 7200 %b %b\r\n" % (stalled[0], *healthy[:2]))
+            time.sleep(0.1)  # The other owner answers while the delete waits.
+        assert client.read_until(b"END\r\n").count(b"VALUE ") == 2

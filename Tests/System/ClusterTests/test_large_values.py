@@ -78,6 +78,15 @@ def test_a_default_near_node_stores_24_values_of_a_megabyte_at_once(cluster: Clu
         finish_sets(begin_sets(stack, str(path), range(24)), cluster.nodes[0])
 
 
+def test_an_owner_makes_uploads_wait_that_exceed_half_of_its_memory(cluster: Cluster) -> None:
+    owner = cluster.nodes[0]
+    with ExitStack() as stack:
+        clients = begin_sets(stack, (owner.loopback, owner.port), range(3 * BUFFERS))
+        with ThreadPoolExecutor(len(clients)) as pool:
+            replies = list(pool.map(lambda number: clients[number].ask_line(command(number)[BEGINNING:]), clients))
+    assert replies == [b"STORED"] * len(clients)
+
+
 def test_a_stalled_upload_is_closed_only_when_others_wait(cluster: Cluster, entry: Node) -> None:
     with ExitStack() as stack:
         earlier = entry.log().count(CLOSED)

@@ -89,18 +89,19 @@ def test_copying_more_values_than_memory_holds_evicts_no_small_item() -> None:
 
 
 def test_a_backup_node_rewrites_a_value_that_is_in_use_before_its_log_passes_it() -> None:
-    with FlashCluster([1, 1], "--backup", "session:*") as cluster:
-        owner, keeper = cluster.nodes
-        protect(owner)
+    with FlashCluster([1, 1, 0], "--backup", "session:*") as cluster:
+        owner, entry, owners = cluster.nodes[0], cluster.nodes[2], cluster.nodes[:2]
+        protect(entry)
         keys = keys_of(cluster, 0, KEYS[:100])
-        flash.store(owner, keys)
-        flash.evict(owner, cluster.nodes, until=100 << 20)
-        before = flash.number(keeper, "extstore_objects_written")
-        with owner.connect() as client:
+        flash.store(entry, keys)
+        flash.evict(entry, owners, until=105 << 20)
+        with entry.connect() as client:
             for key in keys:
                 client.send(b"gat 3600 %b\r\n" % key)
                 assert flash.read_values(client) == [(key, flash.value_of(key))]
-        assert flash.number(keeper, "extstore_objects_written") >= before + len(keys)
+        flash.evict(entry, owners, until=40 << 20)
+        owner.kill()
+        assert flash.missing(entry, keys) == []
 
 
 def test_a_value_that_was_read_once_is_sent_to_its_backup_node_only_once_more() -> None:

@@ -367,11 +367,14 @@ import Testing
         ("get KEY", "VALUE KEY 0 1\r\n1\r\nEND", "END"),
         ("gat 60 KEY", "VALUE KEY 0 1\r\n1\r\nEND", "SERVER_ERROR outcome unknown"),
         ("incr KEY 1", "2", "SERVER_ERROR outcome unknown"), ("touch KEY 60", "TOUCHED", "TOUCHED"),
+        ("incr KEY 1 noreply", "", ""),
     ])
     func noReplyShowsTheValueFromBeforeALostWrite(command: String, owners: String, clients: String)
         throws
     {
-        func line(_ text: String) -> String { text.replacing("KEY", with: key) + "\r\n" }
+        func line(_ text: String) -> String {
+            text.isEmpty ? "" : text.replacing("KEY", with: key) + "\r\n"
+        }
         bench.forward(line("set KEY 0 0 1 noreply\r\nx"), of: client, to: 1)
         _ = try next(1)
         bench.close(1)
@@ -381,7 +384,7 @@ import Testing
         reply(1, try #require(requests.first { $0.text == line(command) }), line(owners))
         reply(1, try #require(requests.first { $0.text.hasPrefix("md") }), "HD\r\n")
         pass(1_000, awake: [1])
-        #expect(bench.take(client) == line(clients))
+        #expect(bench.take(client) == line(clients) && bench.closed.isEmpty)
     }
 
     @Test(arguments: [("set", "", "STORED"), ("add", " C0", "SERVER_ERROR outcome unknown")])

@@ -12,11 +12,10 @@ struct ExpectedBackups {
 }
 
 extension ClusterRouter {
-    /// Returns true if a client's key is probably chosen, although this loop's table denies that.
+    /// Returns true if a key is probably chosen, although this loop's table denies that.
     @inline(never)
-    func isExpectedAsChosen(_ key: UnsafeRawBufferPointer, _ connection: RoutedConnection) -> Bool {
-        outages.isReopening && !connection.isPeer && backups.expected.list.contains(key.bytes)
-            && !isChosen(key)
+    public func isExpectedAsChosen(_ key: UnsafeRawBufferPointer) -> Bool {
+        outages.isReopening && backups.expected.list.contains(key.bytes) && !isChosen(key)
     }
 
     /// Pauses a client briefly, or returns false if commands have waited as long as for an owner.

@@ -98,7 +98,7 @@ extension ClusterRouter {
         {
             return .awaitsFill
         }
-        if command.waitsForFill,
+        if command.waitsForFill, !isChosen,
             awaitFill(command.parsed, command.text, lostFrom: nil, of: queue, behind: &reply)
         {
             return .awaitsFill

@@ -7,6 +7,7 @@ public import DataPlane
 public import MemcacheProtocol
 internal import Placement
 public import Primitives
+internal import Storage
 
 extension ClusterRouter {
     // MARK: Uploads
@@ -37,11 +38,13 @@ extension ClusterRouter {
         // A deferred command whose invalidation has finished may still have to be retried.
         guard !isBehindDeferred(hash, connection) else { return .mustBuffer }
         var upload: Upload?
-        let isCopied = host.use(hash) { shard in
+        let mustBuffer = host.use(hash) { shard in
             // A failed upload deletes the old item at once, which a backup would have to confirm.
             if shard.rounds.isKept(hash) || shard.backups.source.covers(key.span.bytes, hash) {
                 return true
             }
+            // The client then waits for a buffer. The margin covers the item's header and key.
+            if shard.store.hasTooManyPending(forBytes: command.valueCount + 512) { return true }
             upload = shard.beginUpload(
                 command, line: line.span.bytes, key: key.span.bytes, hash: hash, at: moment,
                 reply: &reply)
@@ -50,7 +53,7 @@ extension ClusterRouter {
             return false
         }
         guard let upload = upload.take() else {
-            if isCopied { return .mustBuffer }
+            if mustBuffer { return .mustBuffer }
             if let request { reply.translate(from: start, request.head, key: key) }
             return .failed
         }

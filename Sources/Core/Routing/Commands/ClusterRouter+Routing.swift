@@ -42,7 +42,7 @@ extension ClusterRouter {
         switch place {
         case .paused: return nil
         case .withheld where waitsForFirstTable(&connection): return nil
-        case .unsettled where isExpectedAsChosen(key, connection):
+        case .unsettled where !connection.isPeer && isExpectedAsChosen(key):
             return waitsForCurrentTable(&connection) ? nil : .refused(.withheld)
         default: break
         }

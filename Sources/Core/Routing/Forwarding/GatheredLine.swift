@@ -11,6 +11,8 @@ struct RetrievalText: ~Copyable {
     private(set) var keyCount = 0
     /// The hash of the last key.
     private(set) var hash = KeyHash(value: 0)
+    /// The keys' bits, as in ``PendingRequest/keyBits``.
+    private(set) var keyBits: UInt64 = 0
     /// The offset of the space before the first key.
     private var keysStart = 0
     /// The index of this request among those that the client's command was split into.
@@ -41,6 +43,7 @@ struct RetrievalText: ~Copyable {
         text.append(unsafe: key)
         keyCount &+= 1
         self.hash = hash
+        keyBits |= 1 &<< hash.value
     }
 
     /// Replaces the text with the whole command for one key, and returns its ``bytes``.
@@ -59,7 +62,7 @@ struct RetrievalText: ~Copyable {
     /// Clears the line but keeps its capacity.
     mutating func removeAll() {
         text.removeAll()
-        keyCount = 0
+        (keyCount, keyBits) = (0, 0)
     }
 }
 
@@ -149,10 +152,11 @@ struct GatheredLine: ~Copyable {
             let isUnordered = !changes && !isOrdered
             forwarder.recordKey(command, queue, isUnordered: isUnordered)
             let keyCount = texts[member].keyCount
-            let request = PendingRequest(
+            var request = PendingRequest(
                 command, of: connection, slot: slot ?? queue.pointee.expect(keyCount),
                 isPart: true, isUnordered: isUnordered, keyCount: keyCount,
                 part: slot == nil ? PendingRequest.noPart : texts[member].part, at: forwarder.now)
+            request.keyBits = texts[member].keyBits
             if isChosen && changes {
                 queue.pointee.keys.noteWrite(command.hash, slot: request.slot)
             }

@@ -106,7 +106,8 @@ struct PendingRequest: Sendable {
     /// True if the reply contains the key's value, or a number that is computed from it.
     var showsValue: Bool {
         switch verb {
-        case .gat, .gats, .metaGet, .incr, .decr, .metaArithmetic: true
+        case .gat, .gats, .metaGet, .metaArithmetic: true
+        case .incr, .decr: failure != .close
         default: !failure.isOfChange
         }
     }
@@ -132,9 +133,9 @@ struct PendingRequest: Sendable {
     /// Returns true if the two requests may share a key; false positives are possible.
     func mayShareKey(with other: PendingRequest) -> Bool {
         if isChosen || other.isChosen { return isChosen == other.isChosen && hash == other.hash }
-        // The keys of a multi-key retrieval are not tracked, so assume that they overlap.
-        if isPart || other.isPart { return true }
-        if readCount == 1 && other.readCount == 1 { return hash == other.hash }
+        if max(readCount, keyCount, other.readCount, other.keyCount) == 1 {
+            return hash == other.hash
+        }
         return keyBits & other.keyBits != 0
     }
 

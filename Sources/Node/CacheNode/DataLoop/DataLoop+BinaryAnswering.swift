@@ -19,7 +19,7 @@ extension DataLoop {
                 // up.
                 let isLate = connection.state.access.hasGivenUp && head.opcode != .add
                 command.verb = head.opcode == .set || isLate ? .set : .add
-                refuseLargeValue(command, window: window, slot: slot)
+                refuseLargeValue(command, window: window, slot: slot, isAbandoned: isLate)
             }
             return head.appendError(refusal, to: &clients.reply.bytes)
         }

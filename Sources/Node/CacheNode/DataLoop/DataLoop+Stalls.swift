@@ -58,7 +58,8 @@ extension DataLoop {
     mutating func deleteItem(
         abandonedBy write: Command, key: UnsafeRawBufferPointer, _ connection: ConnectionPointer
     ) {
-        if !router.isChosen(key) { deleteReplacedItem(of: write.abandoned, key: key, connection) }
+        guard !router.isChosen(key), !router.isExpectedAsChosen(key) else { return }
+        deleteReplacedItem(of: write.abandoned, key: key, connection)
     }
 
     /// Refuses the value of a text client that has given up.
