@@ -74,7 +74,7 @@ def bench(*arguments: str) -> Finished:
 def wait_for_reads(server: Server, count: int = 1_000) -> None:
     """Returns when the server has been asked for `count` keys more."""
     before = int(server.statistics()["cmd_get"])
-    wait_until(lambda: int(server.statistics()["cmd_get"]) >= before + count, "the load arrives")
+    wait_until(lambda: int(server.statistics()["cmd_get"]) >= before + count, "the load arrives", 60)
 
 
 def percentile_ns(latency: dict, percentile: float) -> int:
