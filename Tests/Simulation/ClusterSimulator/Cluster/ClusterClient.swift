@@ -112,6 +112,14 @@ extension ClusterClient {
         return (operation.earlierValues + [last]).contains { $0.value.utf8.elementsEqual(value) }
     }
 
+    /// Returns true if all these hits can be the answers to some of these keys, in their order.
+    private func fit(_ hits: [[UInt8]], _ keys: [[UInt8]]) -> Bool {
+        keys.reduce(hits[...]) { rest, key in
+            let word: [UInt8] = Array("VALUE ".utf8) + key + [32]
+            return rest.first?.starts(with: word) == true ? rest.dropFirst() : rest
+        }.isEmpty
+    }
+
     /// Parses the reply to a retrieval: the hits in key order, then `END`.
     private mutating func takeHits(
         _ asked: ArraySlice<ClusterOperation>, _ keys: [[UInt8]]
@@ -134,7 +142,7 @@ extension ClusterClient {
             // If a key appears twice in the line, only one lookup may have hit. One that has
             // found an item misses too if flash loses the value.
             let laterKeys = asked.dropFirst(place + 1).map(\.key)
-            let isLater = laterKeys.contains(operation.key) && !hasFound(hit, operation)
+            let isLater = fit(hits, laterKeys.map { keys[$0] }) && !hasFound(hit, operation)
             guard hit.starts(with: word), !isLater else {
                 answers.append((operation, end))
                 continue

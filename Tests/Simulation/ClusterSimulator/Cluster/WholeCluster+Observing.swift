@@ -111,7 +111,7 @@ extension WholeCluster {
         try judgeFence(operation, before, after, execution.reply, on: node, process)
         try ledger.executed(operation, before, after, at: world.now)
         // A delete also removes a received item that the table hides, unseen by the ledger.
-        if operation.deletes, before == nil {
+        if operation.deletes || operation.isOwed, before == nil {
             process.arrival?.received[operation.key] = nil
         }
         noteBackup(of: operation, loop)
