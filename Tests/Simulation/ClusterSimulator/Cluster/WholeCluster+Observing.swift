@@ -51,9 +51,11 @@ struct ClusterExecution {
     let isShortened: Bool
     /// The item's expiry before the command.
     let expiry: Expiry?
+    /// The shard's backup when the command ran, which may be before the end of its turn.
+    let backupID: UInt64?
 
     init(ticket: UInt64 = 0, since start: Snapshot, in shard: inout ShardInstance, reply: [UInt8]) {
-        (self.ticket, self.reply) = (ticket, reply)
+        (self.ticket, self.reply, backupID) = (ticket, reply, shard.backups.source.id)
         (before, after) = (start.before, start.after(in: &shard))
         (isShortened, expiry) = (start.isShortened(in: &shard), start.expiry)
     }
@@ -114,7 +116,7 @@ extension WholeCluster {
         if operation.deletes || operation.isOwed, before == nil {
             process.arrival?.received[operation.key] = nil
         }
-        noteBackup(of: operation, loop)
+        noteBackup(of: operation, execution, loop)
         // Changes made by a turn that paused past its lease are neither acknowledged nor served.
         if after != before || execution.isShortened, process.lease.end > clock(of: node.index) {
             try judgeChange(of: operation.key, on: node.index)

@@ -69,12 +69,14 @@ extension WholeCluster {
     }
 
     /// Records the backup, if any, that must confirm a write which has just been executed.
-    func noteBackup(of operation: ClusterOperation, _ loop: ClusterLoop) {
+    func noteBackup(
+        of operation: ClusterOperation, _ execution: ClusterExecution, _ loop: ClusterLoop
+    ) {
         let (bytes, shard) = (keys[operation.key], loop.shard(of: hashes[operation.key]))
         guard ledger.wasChosen[operation.key], !operation.isPlainRead,
             shard.shard.backups.source.covers(bytes.span.bytes, hashes[operation.key]),
             let backup = loop.gate?.table.topology.backup(of: nodes[loop.address.machine].id),
-            backup.id == shard.shard.backups.source.id
+            backup.id == execution.backupID
         else { return }
         let known = shard.knownFlush
         let covering = process(loop.address)?.news?.flushes.flushes.last {
