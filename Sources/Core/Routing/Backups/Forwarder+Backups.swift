@@ -57,6 +57,25 @@ extension Forwarder {
             && keepForRetry(read, text, epoch: epoch, failedOn: link)
     }
 
+    /// Repeats a read that has missed at the backup node, or returns false if that miss counts.
+    ///
+    /// An owner that has just been admitted again refuses reads for a moment, and its new backup is
+    /// still empty. So an owner that is responding gets 400 ms to serve.
+    @inline(never)
+    mutating func repeatMiss(
+        _ read: PendingRequest, _ frame: PeerFrame, _ payload: UnsafeRawBufferPointer, _ link: Int
+    ) -> Bool {
+        guard read.isToBackup, frame.kind == .reply,
+            payload.isEmpty || payload.starts(with: "EN".utf8),
+            now < read.beganAt.advanced(by: .nanoseconds(Outage.waitNanoseconds)),
+            let line = links[link]?.pointee.lines[read.line], let key = parser.key(of: line),
+            let owner = findLink(toOwnerOf: key.span.bytes).flatMap({ links[$0] }),
+            owner.pointee.takesRequests, repeatRead(read, line, failedOn: nil)
+        else { return false }
+        links[link]?.pointee.lines.release(read.line)
+        return true
+    }
+
     /// Handles a request on a chosen key that was sent and will get no reply.
     mutating func lose(chosen request: PendingRequest, on link: UnsafeMutablePointer<Link>) {
         let line = request.line >= 0 ? link.pointee.lines.take(request.line).line : nil

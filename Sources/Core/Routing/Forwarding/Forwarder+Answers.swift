@@ -36,7 +36,9 @@ extension Forwarder {
             if let link = links[link] { lose(request, on: link) }
             return nil
         }
-        if request.line != PendingRequest.noLine, endWrite(request, frame, payload, link) {
+        if request.line != PendingRequest.noLine,
+            repeatMiss(request, frame, payload, link) || endWrite(request, frame, payload, link)
+        {
             return nil
         }
         guard frame.kind == .reply else {
