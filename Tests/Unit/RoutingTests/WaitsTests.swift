@@ -21,7 +21,7 @@ import Testing
     ) -> ParkedCommand {
         let request = PendingRequest(
             PeerCommand(.set, KeyHash(value: UInt64(hash)), .error), of: client, slot: slot,
-            isPart: isPart, isUnordered: false, at: bench.now)
+            isPart: isPart, isUnordered: false, keyCount: isPart ? 3 : 1, at: bench.now)
         return ParkedCommand(request, [UInt8](repeating: 65, count: bytes), for: reason)
     }
 
@@ -83,10 +83,12 @@ import Testing
         #expect([due(), due()] == [[1, 3], [2]])
     }
 
-    /// A part of a multi-key read may hold any key, so it keeps its order among unrelated commands.
-    @Test func aPartOfALineOvertakesNothing() {
-        for slot in [5, 3, 4] { #expect(park(command(slot, hash: slot, isPart: slot == 4))) }
-        #expect([due(), due(), due()] == [[3], [4], [5]])
+    @Test func aPartOfALineKeepsItsOrderOnlyAmongTheCommandsOnItsKeys() {
+        var part = command(4, hash: 4, isPart: true)
+        part.request.keyBits |= 1 << 3 | 1 << 5
+        for slot in [5, 3, 6] { #expect(park(command(slot, hash: slot))) }
+        #expect(park(part))
+        #expect([due(), due(), due()] == [[3, 6], [4], [5]])
     }
 
     @Test(arguments: [WaitReason.opening, .restart, .delete])
