@@ -295,8 +295,8 @@ package final class SharedPool: Sendable {
 
     /// Creates the huge pages that begin in slots which are used for the first time.
     ///
-    /// They already exist, unless clients have outrun ``prepareMemory(_:)``. Those are skipped,
-    /// because the kernel waits for all other processors even if there is nothing to do.
+    /// It skips the pages that ``prepareMemory(_:)`` has created, because the system call can block
+    /// for many milliseconds even if the page is already huge.
     private func makeHugePages(_ slots: Range<Int>, _ state: inout State) {
         let size = UInt(AddressRange.hugePageBytes)
         let first = (address(of: slots.lowerBound) + size - 1) & ~(size - 1)

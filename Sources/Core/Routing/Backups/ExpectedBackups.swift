@@ -12,7 +12,7 @@ struct ExpectedBackups {
 }
 
 extension ClusterRouter {
-    /// Returns true if a key is probably chosen, although this loop's table denies that.
+    /// Returns true if a key is probably chosen, although this loop's table does not list it.
     @inline(never)
     public func isExpectedAsChosen(_ key: UnsafeRawBufferPointer) -> Bool {
         outages.isReopening && backups.expected.list.contains(key.bytes) && !isChosen(key)
