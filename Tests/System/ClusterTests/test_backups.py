@@ -163,7 +163,12 @@ def test_a_node_that_starts_with_a_table_from_before_the_backups_neither_misses_
         read, written, abandoned = SESSIONS[:3]
         fill(cluster.nodes[1], SESSIONS[:3])
         cluster.nodes[0].kill()
-        cluster.await_ring(2)
+        # Otherwise the write would also wait until the node is replaced, which takes half of its time limit.
+        wait_until(
+            lambda: sum(member["in_ring"] for member in cluster.nodes[1].verb("members")["members"]) == 2,
+            "the first node has left the ring",
+        )
+        protect(cluster.nodes[1])
         with ExitStack() as stack:
             with paused(cluster.nodes[1]), paused(cluster.nodes[2]):
                 cluster.restart(0)
