@@ -119,6 +119,39 @@ def test_an_owner_that_wakes_deletes_the_values_that_were_forwarded_to_it(flags)
             assert {reader.get(key) for key in WRITES} <= {b"old", None}
 
 
+@pytest.mark.parametrize("is_forwarded", [False, True])
+def test_a_cas_whose_client_hung_up_costs_no_item_that_it_does_not_match(is_forwarded):
+    writes = {
+        b"text": lambda unique: b"cas text 0 0 4 %d\r\nlate\r\n" % unique,
+        b"large": lambda unique: b"cas large 0 0 %d %d\r\n%b\r\n" % (len(LARGE), unique, LARGE),
+        b"meta": lambda unique: b"ms meta 4 C%d\r\nlate\r\n" % unique,
+        b"binary": lambda unique: binary.store(binary.SET, b"binary", b"late", cas=unique),
+    }
+    with Cluster([1, 0], "--voters", "1") as cluster, ExitStack() as stack:
+        owner, home = cluster.nodes
+        entry = home if is_forwarded else owner
+        clients = {key: stack.enter_context(entry.connect()) for key in writes}
+        store_all(entry, list(writes), b"old")
+        uniques = {key: int(client.ask_line(b"mg %b c\r\n" % key)[4:]) for key, client in clients.items()}
+        store_all(entry, list(writes), b"new")
+        before = int(entry.statistics()["curr_connections"])
+        pause(owner.process)
+        try:
+            for key, client in clients.items():
+                client.send(writes[key](uniques[key]))
+            time.sleep(TIMEOUT)
+            for client in clients.values():
+                client.close()
+            home.statistics()
+        finally:
+            resume(owner.process)
+        wait_until(lambda: int(entry.statistics()["curr_connections"]) <= before - len(writes), "the writes are read")
+        wait_until(lambda: home.statistics("cluster")["cluster_owed_deletes"] == "0", "no delete is owed")
+        store_all(entry, [b"barrier"], b"x")
+        with owner.connect() as reader:
+            wait_until(lambda: {reader.get(key) for key in writes} == {b"new"}, "every item is served")
+
+
 def test_a_hang_up_behind_a_full_receive_window_counts():
     """The value does not fit into the node's socket, so the hang-up arrives only after the stall."""
     write = b"set key 0 0 300000\r\n%b\r\n" % (b"x" * 300_000)

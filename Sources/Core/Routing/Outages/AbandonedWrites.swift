@@ -7,7 +7,8 @@
 //     waiting for an owner ───────────────────────────────────▶ never sent, and a delete is owed
 //     sent to a stalled owner ────────────────────────────────▶ a delete is sent right behind it
 //
-// A chosen key is never deleted for this reason: it keeps its old value, or gets the late one.
+// A chosen key is never deleted for this reason: it keeps its old value, or gets the late one. A
+// `cas` cannot replace a newer value, so it runs as usual.
 //
 // Many clients close right after a write without waiting for the reply, so a hang-up alone proves
 // nothing. It counts only after a wait in which a client may have timed out.
@@ -58,11 +59,16 @@ extension Command {
 
     /// The oversize write that stands in for this one once its client has given up.
     ///
-    /// Refusing it deletes the old item, except for an `add`, which was to replace nothing.
+    /// Refusing it deletes the old item, if this write would have replaced any item.
     public var abandoned: Command {
         var command = self
-        command.verb = isAdd ? .add : .set
+        command.verb = isAdd || needsMatchingCAS ? .add : .set
         return command
+    }
+
+    /// True if this write stores its value only in an item with a given CAS unique.
+    public var needsMatchingCAS: Bool {
+        verb == .cas || meta.compareCAS != 0 && !meta.has("I") && !meta.has("N") && !isAdd
     }
 
     var isAdd: Bool { verb == .add || verb == .metaSet && meta.mode == UInt8(ascii: "E") }
@@ -142,10 +148,10 @@ extension Forwarder {
 }
 
 extension RequestParser {
-    /// Returns the key of a write, or nil for an `add`, which replaces nothing.
+    /// Returns the key of a write, or nil if the write cannot replace a newer value.
     fileprivate func replacedKey(of line: [UInt8]) -> [UInt8]? {
         var command = Command(verb: .version, lineCount: 0)
         let isParsed = parse(line.span.bytes, from: 0, into: &command) == .complete
-        return isParsed && !command.isAdd ? key(of: line) : nil
+        return isParsed && command.abandoned.verb == .set ? key(of: line) : nil
     }
 }

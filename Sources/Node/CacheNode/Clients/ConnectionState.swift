@@ -519,7 +519,9 @@ extension ConnectionState {
         {
             return refusal
         }
-        guard access.hasGivenUp, command.verb.hasDataBlock else { return nil }
+        guard access.hasGivenUp, command.verb.hasDataBlock, !command.needsMatchingCAS else {
+            return nil
+        }
         return ProtocolError(.valueTooLarge, .skipValue)
     }
 }

@@ -67,7 +67,9 @@ extension DataLoop {
         }
         switch batch.heads[slot].opcode {
         case .set, .add, .replace, .append, .prepend:
-            guard windows[window].connection.state.access.hasGivenUp else {
+            guard windows[window].connection.state.access.hasGivenUp,
+                !batch.commands[slot].needsMatchingCAS
+            else {
                 return appendStorageRequest(window, slot)
             }
             batch.heads[slot].refusal = .tooLarge

@@ -54,7 +54,7 @@ extension DataLoop {
         guard let done = connection.state.finishUpload() else { return }
         clients.assignReplyBuffer(for: connection, &router)
         let isWhole = done.hasTerminator
-        if isWhole && connection.state.access.hasGivenUp {
+        if isWhole && connection.state.access.hasGivenUp && !done.value.command.needsMatchingCAS {
             refuse(abandoned: done.value, connection)
             return traffic.carryOut(&clients, &router)
         }

@@ -18,7 +18,9 @@ extension WholeCluster {
         compose(for: connection.number, loop)
         operation.isChosen = keys[operation.key].withUnsafeBytes { loop.router.isChosen($0) }
         operation.addressBound = operation.isChosen ? 0 : loop.gate?.table.addressBound ?? 0
-        if connection.hasGivenUp, operation.sent.command.verb.hasDataBlock {
+        if connection.hasGivenUp, operation.sent.command.verb.hasDataBlock,
+            !operation.sent.command.needsMatchingCAS
+        {
             return try refuseAbandoned(operation, connection, loop)
         }
         if operation.isUpload && !operation.isLineRead {

@@ -78,6 +78,8 @@ extension WholeCluster {
     mutating func judgeAbandonment(
         ofStoring write: ClusterOperation, _ frame: ClusterFrame?
     ) throws(Finding) {
+        // Other checks make sure that these writes replace only the item that they name.
+        guard write.kind != .cas && write.kind != .fill else { return }
         switch write.abandonment {
         case .unread:
             throw Finding(
