@@ -186,7 +186,10 @@ struct ReplyQueue: ~Copyable {
     /// Stores a reply that is in the client's own protocol already.
     mutating func complete(_ number: Int, withResponse bytes: [UInt8]) {
         responses?[number] = nil
-        complete(number) { $0 += bytes }
+        // A value from flash is large, so it is shared unless a buffer has room for it.
+        complete(number) {
+            if $0.isEmpty && $0.capacity < bytes.count { $0 = bytes } else { $0 += bytes }
+        }
     }
 
     /// Fills slots for a binary client, converting each reply to a binary response.
