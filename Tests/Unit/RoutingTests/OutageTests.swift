@@ -354,6 +354,21 @@ import Testing
         #expect(beginning + bench.take(client) == answer + "\r\n")
     }
 
+    @Test func aJumpOfTheClockDoesNotBringALateAnswerForward() throws {
+        bench.forward(set, of: client, to: 1)
+        _ = try next(1)
+        bench.pass(milliseconds: 1_100)
+        bench.close(1)
+        bench.open(1)
+        reply(1, try next(1), "NF\r\n")
+        // The owner may still get the write, because its clock has not jumped.
+        pass(700, awake: [1])
+        let beginning = bench.take(client)
+        #expect(!beginning.hasSuffix("\n"))
+        pass(200, awake: [1])
+        #expect(beginning + bench.take(client) == "STORED\r\n")
+    }
+
     @Test func aLostWriteWithoutALateAnswerFailsAtOnce() {
         bench.forward("incr \(key) 1\r\n", of: client, to: 1)
         bench.close(1)

@@ -153,7 +153,10 @@ extension Forwarder {
         var request = request
         if (request.failure.mayBeSoft || request.isChosen) && request.line == PendingRequest.noLine
         {
-            request.line = link.pointee.lines.add(text, epoch: epoch)
+            let left = request.deadline.nanoseconds &- now.nanoseconds
+            let deadline = Instant(nanoseconds: outages.steadyTime.nanoseconds &+ left)
+            request.line = link.pointee.lines.add(
+                text, SentLines.Sending(epoch: epoch, steadyDeadline: deadline))
         }
         links.activate(link)
         let isLarge = text.count >= SendBuffer.largeBytes

@@ -58,8 +58,8 @@ public struct Forwarder: ~Copyable {
     /// Sets the current time, at the start of an event loop iteration or during one.
     mutating func begin(at now: Instant) {
         assert(now >= self.now, "time ran backwards: \(self.now) -> \(now)")
+        outages.begin(after: now.nanoseconds &- self.now.nanoseconds)
         self.now = now
-        (outages.isWatching, outages.isHolding) = (false, false)
     }
 
     /// Returns and resets the number of first attempts and retries sent.

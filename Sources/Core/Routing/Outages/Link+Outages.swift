@@ -44,10 +44,10 @@ extension Link {
     /// soft answer.
     mutating func doubt(_ request: PendingRequest, _ parser: RequestParser) -> ParkedCommand? {
         guard request.line != PendingRequest.noLine else { return nil }
-        let (line, epoch) = lines.take(request.line)
+        let (line, sending) = lines.take(request.line)
         var write = ParkedCommand(request, [], for: .delete)
         write.answer = line.withUnsafeBytes { SoftAnswer($0, request.failure, parser) }
-        write.sent = (member.id, epoch)
+        write.sent = (member.id, sending)
         return write.answer == nil ? nil : write
     }
 

@@ -13,7 +13,7 @@ struct LinkWatch: Sendable {
     private static let probeNanoseconds: Int64 = 50_000_000
     /// The most that one check adds to the silence, so that a loop does not blame the peer for a
     /// stall of its own.
-    private static let stepNanoseconds: Int64 = 50_000_000
+    static let stepNanoseconds: Int64 = 50_000_000
 
     /// The time for which a reply has been awaited and nothing has arrived.
     private(set) var silence: Int64 = 0

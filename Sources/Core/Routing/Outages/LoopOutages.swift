@@ -202,7 +202,9 @@ struct LoopOutages {
             return nil
         }
         // Wait until the write can no longer be executed, in case its old owner comes back.
-        guard write.sent == nil || now >= request.deadline else { return write }
+        if let end = write.sent?.sending.steadyDeadline, forwarder.outages.steadyTime < end {
+            return write
+        }
         host.useOutageLedger { $0.lateAnswers += 1 }
         reply(to: request, with: text, as: .silent, &forwarder)
         return nil
@@ -216,6 +218,6 @@ extension ParkedCommand {
         guard let sent, answer?.isAdd == true else { return true }
         // The item of an `add` is spared, so it is gone only if another node has started without
         // it.
-        return ownership.emptySince > sent.epoch && ownership.owner != sent.owner
+        return ownership.emptySince > sent.sending.epoch && ownership.owner != sent.owner
     }
 }

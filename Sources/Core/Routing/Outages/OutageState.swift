@@ -25,12 +25,22 @@ struct OutageState {
     var isHolding = false
     /// True if the serve lease has run out since the links were last checked.
     private(set) var hasLostLease = false
+    /// The loop's clock without its gaps, so that a jump of the clock ends no wait early.
+    private(set) var steadyTime = Instant(nanoseconds: 0)
     private var firstCommand: Instant?
     private var hasLease = true
     /// True once the links have been checked after the lease was last read.
     var isChecked = false
     /// The time for which this node has had no serve lease.
     private var leaseless: Outage?
+
+    /// Begins an event loop iteration, this many nanoseconds after the previous one.
+    @inline(__always)
+    mutating func begin(after nanoseconds: Int64) {
+        (isWatching, isHolding) = (false, false)
+        steadyTime = Instant(
+            nanoseconds: steadyTime.nanoseconds &+ min(nanoseconds, LinkWatch.stepNanoseconds))
+    }
 
     /// Records a new routing table.
     mutating func install(_ table: RoutingTable) {

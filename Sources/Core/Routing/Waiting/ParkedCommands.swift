@@ -28,8 +28,8 @@ struct ParkedCommand: Sendable {
     private(set) var isGivenUp = false
     /// True for a delete that has waited so long that it becomes an owed delete.
     var isOverdue = false
-    /// The node that may have executed a lost write, and this node's epoch when it was sent.
-    var sent: (owner: NodeID, epoch: UInt64)?
+    /// The node that may have executed a lost write, and how the write was sent.
+    var sent: (owner: NodeID, sending: SentLines.Sending)?
     var stage = Stage.new
 
     /// Creates a command that waits until the reason's timeout has passed since it arrived.
