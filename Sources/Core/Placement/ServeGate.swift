@@ -159,6 +159,7 @@ public struct ServeGate: Sendable {
     /// `epoch` is the epoch of the sender's routing table, and `deadline` is the latest time to
     /// execute the request. An older epoch is no reason to refuse, because this node checks the
     /// key's owner in its own table.
+    @inlinable @inline(__always)
     public func refusal(epoch: UInt64, deadline: Instant, at now: Instant) -> Refusal? {
         if epoch > table.epoch { return .behind }
         return deadline < now ? .expired : nil
