@@ -11,6 +11,7 @@ from urllib.parse import quote
 
 import pytest
 
+from blackbox import flash
 from blackbox.cluster import Cluster
 from blackbox.servers import LOGIN, Server
 from blackbox.timing import Timing
@@ -60,6 +61,19 @@ def test_its_address_may_hold_a_login(users: Path, tmp_path: Path) -> None:
     with Server("kiln", "-t", "1", "-Y", str(users), login=LOGIN) as node, Page(tmp_path / "profile", 1400, 900) as page:
         page.open(f"http://{name}:{password}@127.0.0.1:{node.http_port}/")
         wait_until(lambda: text(page, "#sentence") == "The node is serving.", "the page has asked the node")
+
+
+def test_it_shows_the_flash_file(tmp_path: Path) -> None:
+    with Server("kiln", "-t", "1", *flash.options(tmp_path)) as node, Page(tmp_path / "profile", 1400, 900) as page:
+        keys = flash.names("page:", 3)
+        flash.store(node, keys)
+        flash.evict(node, until=1 << 20)
+        hits = len(keys) - len(flash.missing(node, keys))
+        figures = api(node, "cluster")["flash"]
+        assert figures["hits"] == hits > 0 and 1 << 20 < figures["used_bytes"] < figures["limit_bytes"] <= 96 << 20
+        page.open(f"http://127.0.0.1:{node.http_port}/")
+        wait_until(lambda: f"Since the start: {hits} hit" in (text(page, "#flash") or ""), "the page shows the hits")
+        assert text(page, "#flash").startswith(f"Flash on this node: {figures['items']} items, ")
 
 
 def test_hot_keys_come_first(page: Page) -> None:

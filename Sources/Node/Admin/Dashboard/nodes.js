@@ -37,6 +37,14 @@ function showMoves(plan) {
   write(line, [...moves, ...drained, ...rest, ...pause].join(" ") || "No keys are moving.");
 }
 
+/** Shows this node's flash file, if it has one. */
+function showFlash(flash) {
+  byId("flash").hidden = !flash;
+  if (!flash) return;
+  write(byId("flash"), `Flash on this node: ${count(flash.items, "item", "items")}, ${bytes(flash.used_bytes)} of ${bytes(flash.limit_bytes)} used. `
+    + `Since the start: ${count(flash.hits, "hit", "hits")}, ${count(flash.misses, "miss", "misses")}, ${bytes(flash.bytes_written)} written.`);
+}
+
 /** Rows are reused, so that the keyboard focus and a click in progress survive an update. */
 const nodeRows = new Map();
 

@@ -108,6 +108,7 @@ async function update() {
     }
     if (state.ring?.members) showShares(state.ring, overview.nodes);
     showMoves(plan);
+    showFlash(overview.flash);
     showNodes(overview.nodes);
     showNearNodes(overview.nodes);
     showEvents(events);

@@ -34,6 +34,7 @@ extension NodeView {
         json.add("cluster", optional: cluster())
         json.add("totals", counts(totals))
         json.add("memory", memory(totals))
+        json.add("flash", optional: FlashReport(of: shared)?.overview)
         json.add("latency", latencies())
         json.add("nodes", picture.map { HotKeyStream.nodes(of: $0, shared) } ?? [])
         return json

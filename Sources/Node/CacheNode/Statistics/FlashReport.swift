@@ -1,6 +1,7 @@
 // The flash tier's figures, under the names of memcached's extstore and of its Prometheus exporter.
 internal import DataPlane
 internal import NodeMemory
+internal import Primitives
 internal import Storage
 
 /// The state of a node's flash tier.
@@ -61,6 +62,18 @@ struct FlashReport {
 
     /// Returns a size in extstore's default pages of 64 MiB.
     private func pages(_ bytes: UInt64) -> UInt64 { (bytes + 64 << 20 - 1) >> 26 }
+
+    /// The figures for the dashboard.
+    var overview: JSONLine {
+        let figures: [(String, UInt64)] = [
+            ("limit_bytes", counts.limitBytes), ("used_bytes", counts.usedBytes), ("items", items),
+            ("hits", counts.readValues), ("misses", counts.lostValues + counts.refusedReads),
+            ("bytes_written", counts.writtenBytes),
+        ]
+        var json = JSONLine()
+        for (name, figure) in figures { json.add(name, Int(clamping: figure)) }
+        return json
+    }
 
     func addMetrics(to list: inout MetricList) {
         let gauges = [
