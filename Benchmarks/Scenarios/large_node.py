@@ -8,6 +8,7 @@ import argparse
 import os
 import signal
 import socket
+import struct
 import sys
 import tempfile
 import threading
@@ -31,6 +32,8 @@ from common.targets import Verdict, at_least, at_most, conclude  # noqa: E402
 #: The memory that an item with a value of 100 bytes takes, with its share of the index.
 SMALL_BYTES = 145
 SERVER_CPUS, CLIENT_CPUS = {0}, {1}
+#: Python has no name for this socket option.
+SO_TIMESTAMPNS = 35
 Result = tuple[str, list[Verdict]]
 
 
@@ -94,33 +97,57 @@ def restarting(options: argparse.Namespace) -> Result:
     ]
 
 
-def longest_wait(node: Server, words: list[str]) -> tuple[float, float]:
-    """Returns the 99.9th percentile and the maximum of a load's latency, in milliseconds."""
-    latency = bench(node.name, words, CLIENT_CPUS)["operations"][0]["latency_ns"]
-    return latency["p99_9"] / 1e6, latency["max"] / 1e6
+def reply_times(node: Server, action: Callable[[], object]) -> list[float]:
+    """Returns the sorted milliseconds until each reply arrives, for a client that reads while the action runs.
+
+    The kernel stamps the arrival. The client's own clock would include the time that the client waits for a CPU.
+    """
+    thread = threading.Thread(target=action)
+    times: list[float] = []
+    with node.connect() as client:
+        client.socket.setsockopt(socket.SOL_SOCKET, SO_TIMESTAMPNS, 1)
+        thread.start()
+        while thread.is_alive():
+            client.send(b"mg key:%d\r\n" % len(times))
+            sent = time.time_ns()
+            _, stamps, _, _ = client.socket.recvmsg(64, 64)
+            # The kernel begins to stamp packets a moment after it is asked to.
+            for _, _, stamp in stamps:
+                seconds, nanoseconds = struct.unpack("qq", stamp)
+                times.append((seconds * 10**9 + nanoseconds - sent) / 1e6)
+    return sorted(times)
 
 
 def pausing(options: argparse.Namespace) -> Result:
     keys = options.items
-    reads = [*data(keys, 100), "--ratio", "0:1", "--clients", "1", "--time", "8"]
+    writes = ["--key-count", str(keys), "--value-size", "100", "--warmup", "0", "--keys", "sequential"]
+    writes += ["--ratio", "1:0", "--clients", "1", "--pipeline", "32", "--requests", str(keys)]
     with Server("kiln", "-t", "1", "-m", str(keys * SMALL_BYTES // 900_000)) as node, node.connect() as client:
+
+        def flush(command: bytes, end: bytes) -> None:
+            time.sleep(0.3)
+            client.ask(command, end)
+            time.sleep(8)
+
         pin(node)
-        writes = ["--key-count", str(keys), "--value-size", "100", "--warmup", "0", "--keys", "sequential"]
-        writes += ["--ratio", "1:0", "--clients", "1", "--pipeline", "32", "--requests", str(keys)]
-        waits = {"the index grows": longest_wait(node, writes), "nothing else happens": longest_wait(node, reads)}
+        cpus = os.sched_getaffinity(0)
+        os.sched_setaffinity(0, CLIENT_CPUS)
+        waits = {"the index grows": reply_times(node, lambda: bench(node.name, writes, CLIENT_CPUS))}
         count = items(node)
-        for name, command, end in (
-            ("a prefix is flushed", b"kiln flush key:1*\r\n", b"END\r\n"),
-            ("`flush_all` frees the rest", b"flush_all\r\n", b"OK\r\n"),
-        ):
-            timer = threading.Timer(0.3, client.ask, (command, end))
-            timer.start()
-            waits[name] = longest_wait(node, reads)
-            timer.join()
-    lines = [f"- While {name}: {high:.2f} ms, and {most:.2f} ms at most." for name, (high, most) in waits.items()]
-    text = f"**Pauses.** One client stores {count:,} items and then reads. Its 99.9th percentile by the wall clock:"
+        waits["nothing else happens"] = reply_times(node, lambda: time.sleep(8))
+        waits["a prefix is flushed"] = reply_times(node, lambda: flush(b"kiln flush key:1*\r\n", b"END\r\n"))
+        waits["`flush_all` frees the rest"] = reply_times(node, lambda: flush(b"flush_all\r\n", b"OK\r\n"))
+        os.sched_setaffinity(0, cpus)
+        assert items(node) == 0, "the flush has not ended"
+    lines = [
+        f"- While {name}: {times[len(times) * 999 // 1000]:.2f} ms, and {times[-1]:.2f} ms at most."
+        f" {sum(wait > 2 for wait in times):,} of {len(times):,} replies take over 2 ms."
+        for name, times in waits.items()
+    ]
+    text = f"""**Pauses.** One client stores {count:,} items, and another reads all the time. The 99.9th percentile of
+        the time until a reply arrives at its socket, by the wall clock:"""
     return "\n".join([text, *lines]), [
-        at_most(f"longest wait in ms while {name}", most, 2) for name, (_, most) in waits.items() if "else" not in name
+        at_most(f"longest wait in ms while {name}", times[-1], 2) for name, times in waits.items() if "else" not in name
     ]
 
 
