@@ -12,9 +12,9 @@ struct FreeRanges: Sendable {
     private var classes = [[Range<Int>]](repeating: [], count: classCount)
     private var occupied = BitSet512()
     /// The end of the range that starts at a slot, and its place in its class.
-    private var byStart: [Int: (end: Int, place: Int)] = [:]
+    private var byStart = SlotMap<(end: Int, place: Int)>()
     /// The start of the range that ends at a slot.
-    private var byEnd: [Int: Int] = [:]
+    private var byEnd = SlotMap<Int>()
     /// The total number of slots.
     private(set) var slotCount = 0
 
@@ -72,9 +72,10 @@ struct FreeRanges: Sendable {
 
     @discardableResult
     private mutating func remove(startingAt start: Int) -> Range<Int> {
-        guard let (end, place) = byStart.removeValue(forKey: start) else {
+        guard let (end, place) = byStart[start] else {
             preconditionFailure("no free range starts at slot \(start)")
         }
+        byStart[start] = nil
         byEnd[end] = nil
         let number = Self.sizeClass(end - start)
         let last = classes[number].removeLast()

@@ -20,9 +20,18 @@ public struct SegmentPool: Sendable {
     /// The pool moves pages even for ``SlotRequest/ifCheap`` once gaps take 1 / `gapShare` of it.
     private static let gapShare = 8
 
+    /// The bytes of free slots whose pages are released in one step.
+    private static let stepBytes = 1 << 20
+
     /// The memory limit, which covers segments, their metadata, indexes and connection buffers.
+    ///
+    /// The gaps that exceed a lowered limit lose their pages in steps; see ``releaseSurplus()``.
     public var limitBytes: Int {
-        didSet { space.shrink(to: backingLimit) }
+        didSet {
+            excusedSlots = 0
+            excusedSlots = max(0, min(space.gapSlots, space.backedSlots - limitSlots) - stepSlots)
+            space.shrink(to: backingLimit)
+        }
     }
     /// The sizes of segments and slots.
     public let geometry: SegmentGeometry
@@ -40,6 +49,8 @@ public struct SegmentPool: Sendable {
     private let largestItemBytes: Int
     private var held: [Int]  // Slots per shard.
     private var space: SlotSpace
+    /// The number of slots by which the pool may still exceed a lowered limit.
+    private var excusedSlots = 0
 
     /// Creates a pool.
     ///
@@ -98,8 +109,11 @@ public struct SegmentPool: Sendable {
     /// clients cannot empty the cache. The metadata of whole-segment slots is too small to count.
     private var limitSlots: Int {
         let infoBytes = geometry.infoShift > 0 ? StoreMemory.infoBytes >> geometry.infoShift : 0
-        return (limitBytes - min(chargedBytes, limitBytes / 2)) / (geometry.slotBytes + infoBytes)
+        let bytes = limitBytes - min(chargedBytes, limitBytes / 2)
+        return bytes / (geometry.slotBytes + infoBytes) + excusedSlots
     }
+
+    private var stepSlots: Int { Self.stepBytes / geometry.slotBytes }
 
     /// The number of slots that may be backed by pages.
     private var backingLimit: Int { min(limitSlots, capacitySlots) }
@@ -140,6 +154,8 @@ public struct SegmentPool: Sendable {
         guard isGuaranteed || usedSlots + count <= min(limitSlots, usableSlots) else { return nil }
         var first = space.takeGap(count)
         if first == nil {
+            // Inherited slots may have pages, which do not count against the limit.
+            space.dropInherited(space.pages(for: count))
             let limit = backingLimit - space.pages(for: count)
             let mayMove = isGuaranteed || request == .withinLimit || isWorthMoving(count, shard)
             let fits = space.backedSlots <= limit || mayMove && space.shrink(to: limit)
@@ -147,6 +163,7 @@ public struct SegmentPool: Sendable {
             first = space.takeNewPages(count)
             if first == nil && mayMove {
                 // No gap or hole is long enough on its own, so join them all.
+                space.dropInherited(.max)
                 space.shrink(to: 0)
                 first = space.takeNewPages(count)
             }
@@ -222,6 +239,19 @@ public struct SegmentPool: Sendable {
         let room = backingLimit - space.backedSlots
         let wanted = min(max((space.backedSlots + 1) / 2, counts.lowerBound), counts.upperBound)
         return usedEnd..<usedEnd + max(0, min(wanted, room, space.end - usedEnd))
+    }
+
+    /// True while free slots have pages that a lower limit or the previous process has left.
+    public var hasSurplus: Bool { excusedSlots > 0 || space.hasInherited }
+
+    /// Drops the pages of a few of these slots; repeat this while ``hasSurplus`` is true.
+    public mutating func releaseSurplus() {
+        if space.hasInherited {
+            space.dropInherited(stepSlots)
+        } else {
+            excusedSlots = max(0, excusedSlots - stepSlots)
+        }
+        space.shrink(to: backingLimit)
     }
 
     /// Returns the slots whose pages the caller must release before doing anything else.

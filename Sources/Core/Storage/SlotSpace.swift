@@ -3,17 +3,24 @@
 // A free slot is in one of three places: in a *gap*, which has pages; in a *hole*, whose pages were
 // returned to the system; or in the unused end of the range. Filling a gap costs nothing, whereas
 // a new page costs a page fault, which takes longer than copying the page.
+//
+// After a restart, free slots may also be *inherited*: it is not known if they have pages. They are
+// not used until they have been turned into holes, which takes a system call for each range.
 
 /// The free slots of the pool's address range.
 struct SlotSpace: Sendable {
     /// The size of a huge page in bytes.
     private static let hugePageBytes = 2 << 20
 
+    /// The number of ranges that become holes during a restart; further ones are inherited.
+    private static let promptRanges = 256
+
     /// The number of slots in a page; holes consist of whole pages.
     private let pageSlots: Int
     private let hugePageSlots: Int
     private var gaps = FreeRanges()
     private var holes = FreeRanges()
+    private var inherited: [Range<Int>] = []
     /// The number of slots in holes, for each huge page.
     private var holeSlots: [Int32] = []
     /// The first slot that was never used.
@@ -37,6 +44,9 @@ struct SlotSpace: Sendable {
 
     /// The number of free slots that have pages.
     var gapSlots: Int { gaps.slotCount }
+
+    /// True if some free slots have yet to be turned into holes.
+    var hasInherited: Bool { !inherited.isEmpty }
 
     /// True if no slot was ever used.
     var isUntouched: Bool { backedSlots == 0 && holes.slotCount == 0 }
@@ -92,12 +102,28 @@ struct SlotSpace: Sendable {
         return true
     }
 
-    /// Marks slots above all earlier ones as used; the whole pages before them become a hole.
+    /// Marks slots above all earlier ones as used; the slots before them are free.
     mutating func adopt(_ slots: Range<Int>) {
         let skipped = freshStart..<slots.lowerBound
-        backedSlots += slots.upperBound - freshStart
+        backedSlots += slots.count
         freshStart = slots.upperBound
-        release(skipped, dropsPages: true)
+        guard !skipped.isEmpty else { return }
+        inherited.append(skipped)
+        if dropped.count < Self.promptRanges && skipped.count <= 8 * hugePageSlots {
+            dropInherited(skipped.count)
+        }
+    }
+
+    /// Turns the whole pages of up to `count` inherited slots into holes, and the rest into gaps.
+    mutating func dropInherited(_ count: Int) {
+        var left = count
+        while left > 0, let range = inherited.popLast() {
+            let part = range.suffix(left)
+            if part != range { inherited.append(range.lowerBound..<part.lowerBound) }
+            backedSlots += part.count
+            release(part, dropsPages: true)
+            left -= part.count
+        }
     }
 
     /// Completes the last page after ``adopt(_:)``, and drops the pages of the unused end.

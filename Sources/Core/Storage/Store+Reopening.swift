@@ -59,7 +59,7 @@ extension SegmentPool {
     ///
     /// Segments that it had not loaded itself, because it was killed soon after starting, are
     /// discarded: their keys may have changed since. Free slots are scheduled for release
-    /// (``takeDropped()``).
+    /// (``takeDropped()``), or left for ``releaseSurplus()`` if there are many.
     ///
     /// - Parameters:
     /// - infos: The address of the info table.

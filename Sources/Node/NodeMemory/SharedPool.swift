@@ -245,6 +245,7 @@ package final class SharedPool: Sendable {
     package func prepareMemory(_ done: inout UInt) {
         file?.recordLastUse()
         updateCapacity()
+        releaseSurplus()
         defer { collapseUsedPages() }
         let size = UInt(AddressRange.hugePageBytes)
         let (start, end) = state.withLock { state in
@@ -321,7 +322,7 @@ package final class SharedPool: Sendable {
         let (size, end) = (AddressRange.hugePageBytes, ContinuousClock.now + Self.collapsingTime)
         while ContinuousClock.now < end {
             let next = state.withLock { state -> (page: Int, isWhole: Bool)? in
-                guard asksForHugePages(state),
+                guard asksForHugePages(state), !state.pool.hasSurplus,
                     state.nextPage < state.pool.usedEnd * slotBytes / size
                 else { return nil }
                 defer { state.nextPage += 1 }
@@ -333,6 +334,19 @@ package final class SharedPool: Sendable {
     }
 
     // MARK: Returning pages
+
+    /// The time that one call of ``releaseSurplus()`` may take.
+    private static let releasingTime: Duration = .milliseconds(50)
+
+    /// Returns the pages that a lower limit or the previous process has left, in short steps.
+    private func releaseSurplus() {
+        let end = ContinuousClock.now + Self.releasingTime
+        while state.withLock({ $0.pool.hasSurplus }), ContinuousClock.now < end {
+            change { $0.pool.releaseSurplus() }
+            // The lock is not fair, so a waiting event loop needs time to take it.
+            usleep(100)
+        }
+    }
 
     /// Runs `body` under the lock, and then returns surplus pages to the system.
     ///

@@ -1,7 +1,8 @@
 // Shares of the slots, places of runs, and what must be given back to the system.
 import Primitives
-import Storage
 import Testing
+
+@testable import Storage
 
 /// A pool whose calls may stand inside an expectation.
 final class PoolBox {
@@ -162,6 +163,41 @@ struct SegmentPoolTests {
         #expect(!pool.isOvercommitted)
         #expect(pool.takeDropped().map(\.count).reduce(0, +) == 6)
         #expect(pool.acquire(1, shard: 0) == nil)
+    }
+
+    @Test("a lower limit drops many gaps in short steps, and evicts nothing for them")
+    func loweredInSteps() {
+        let box = pool(limit: 2_000, slots: 4_000)
+        for _ in 0..<2_000 { _ = box.acquire(1, shard: 0) }
+        for slot: UInt32 in stride(from: 1, to: 2_000, by: 2) {
+            box.release(slot, count: 1, shard: 0)
+        }
+        box.pool.limitBytes = 1_100 * Self.segmentBytes
+        var steps = [box.takeDropped().count]
+        while box.pool.hasSurplus {
+            #expect(!box.isOvercommitted)
+            box.pool.releaseSurplus()
+            steps.append(box.takeDropped().count)
+        }
+        #expect(steps.reduce(0, +) == 900 && steps.max() == (1 << 20) / Self.segmentBytes)
+    }
+
+    @Test("a restart leaves most gaps for later, and uses none of them before it is dropped")
+    func inheritedGaps() throws {
+        let box = pool(limit: 2_000, slots: 4_000)
+        for slot in stride(from: 2, through: 2_000, by: 2) {
+            box.pool.adopt(slot..<slot + 1, shard: 0)
+        }
+        var dropped = Set(box.takeDropped().joined())
+        #expect(dropped.count == 256 && box.pool.hasSurplus)
+        for _ in 0..<300 {
+            let slot = try #require(box.acquire(1, shard: 0))
+            dropped.formUnion(box.takeDropped().joined())
+            #expect(dropped.remove(Int(slot)) != nil)
+        }
+        while box.pool.hasSurplus { box.pool.releaseSurplus() }
+        dropped.formUnion(box.takeDropped().joined())
+        #expect(dropped.count == 700 && dropped.allSatisfy { $0 % 2 == 1 })
     }
 
     @Test("a small capacity limits the pool, and leaves a reserve for a shard that has nothing")
