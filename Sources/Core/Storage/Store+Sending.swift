@@ -30,9 +30,11 @@ extension Store {
         max(itemSizeLimit, max(heldBytes, configuration.shareBytes) / 2)
     }
 
-    /// Returns true if the values still being received leave no room for one of this size.
-    public func hasTooManyPending(forBytes bytes: Int) -> Bool {
-        counts.pendingBytes > 0 && counts.pendingBytes + bytes > pendingLimit
+    /// Returns true if a client's value of this size should be received into a buffer instead.
+    ///
+    /// That begins at half of the limit, because the buffers take memory from the store, too.
+    public func prefersBuffer(forBytes bytes: Int) -> Bool {
+        counts.pendingBytes > 0 && counts.pendingBytes + bytes > pendingLimit / 2
     }
 
     /// Reserves space for an incoming value, until ``commit`` or ``abort(_:)``.
@@ -44,7 +46,7 @@ extension Store {
         let shape = ItemShape(
             keyCount: key.byteCount, valueCount: valueCount, attributes: attributes,
             hasRoomForEnd: !configuration.evicts)
-        guard !hasTooManyPending(forBytes: shape.bytes) else {
+        guard counts.pendingBytes == 0 || counts.pendingBytes + shape.bytes <= pendingLimit else {
             counts.outOfMemory &+= 1
             throw .outOfMemory
         }

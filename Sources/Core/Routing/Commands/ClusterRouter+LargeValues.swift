@@ -44,7 +44,7 @@ extension ClusterRouter {
                 return true
             }
             // The client then waits for a buffer. The margin covers the item's header and key.
-            if shard.store.hasTooManyPending(forBytes: command.valueCount + 512) { return true }
+            if shard.store.prefersBuffer(forBytes: command.valueCount + 512) { return true }
             upload = shard.beginUpload(
                 command, line: line.span.bytes, key: key.span.bytes, hash: hash, at: moment,
                 reply: &reply)
