@@ -1,6 +1,8 @@
 """Large values that pass through a node which does not own them."""
 
 import random
+import socket
+import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
@@ -12,6 +14,7 @@ from blackbox import binary
 from blackbox.cluster import Cluster, Node
 from blackbox.near import NearNode
 from blackbox.restarting import restart
+from blackbox.servers import Server
 from blackbox.waiting import wait_until
 from blackbox.wire import Connection
 
@@ -78,13 +81,36 @@ def test_a_default_near_node_stores_24_values_of_a_megabyte_at_once(cluster: Clu
         finish_sets(begin_sets(stack, str(path), range(24)), cluster.nodes[0])
 
 
-def test_an_owner_makes_uploads_wait_that_exceed_half_of_its_memory(cluster: Cluster) -> None:
+def test_an_owner_makes_uploads_wait_that_would_fill_its_memory(cluster: Cluster) -> None:
     owner = cluster.nodes[0]
     with ExitStack() as stack:
         clients = begin_sets(stack, (owner.loopback, owner.port), range(3 * BUFFERS))
         with ThreadPoolExecutor(len(clients)) as pool:
             replies = list(pool.map(lambda number: clients[number].ask_line(command(number)[BEGINNING:]), clients))
     assert replies == [b"STORED"] * len(clients)
+
+
+def test_a_node_with_many_threads_and_little_memory_stores_every_upload() -> None:
+    with Server("kiln", "-t", "4", "-m", "64") as node, ExitStack() as stack:
+        clients = begin_sets(stack, node.address, range(150))
+        with ThreadPoolExecutor(len(clients)) as pool:
+            replies = pool.map(lambda number: clients[number].ask_line(command(number)[BEGINNING:]), clients)
+            assert set(replies) == {b"STORED"}
+
+
+def test_a_value_is_not_stored_if_its_client_gave_up_while_it_waited_for_a_buffer(entry: Node) -> None:
+    with ExitStack() as stack, entry.connect() as patient, entry.connect() as impatient:
+        holders = begin_sets(stack, entry.address, range(900, 900 + BUFFERS))
+        # The hang-up stays in the client's socket, behind the value.
+        impatient.socket.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 4 << 20)
+        impatient.send(command(999))
+        time.sleep(0.6)  # The client's timeout.
+        impatient.finish()
+        assert patient.set(b"k999", b"new") == b"STORED"
+        for client in holders.values():
+            client.reset()
+        impatient.read_to_end()
+        assert patient.get(b"k999") in (b"new", None)
 
 
 def test_a_stalled_upload_is_closed_only_when_others_wait(cluster: Cluster, entry: Node) -> None:

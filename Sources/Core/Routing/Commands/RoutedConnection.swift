@@ -22,7 +22,7 @@ public struct RoutedConnection: Sendable {
     }
 
     /// Returns true if the client has been silent for long enough to have timed out.
-    func hasWaitedLong(at now: Instant) -> Bool {
+    public func hasWaitedLong(at now: Instant) -> Bool {
         lastInput.duration(to: now) >= StallWatch.timeout
     }
 }

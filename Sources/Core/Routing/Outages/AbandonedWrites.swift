@@ -68,7 +68,10 @@ extension Command {
 
     /// True if this write stores its value only in an item with a given CAS unique.
     public var needsMatchingCAS: Bool {
-        verb == .cas || meta.compareCAS != 0 && !meta.has("I") && !meta.has("N") && !isAdd
+        guard meta.mode == UInt8(ascii: "A") || meta.mode == UInt8(ascii: "P") else {
+            return verb == .cas || meta.has("C") && !meta.has("I") && !isAdd
+        }
+        return meta.compareCAS != 0 && !meta.has("N")
     }
 
     var isAdd: Bool { verb == .add || verb == .metaSet && meta.mode == UInt8(ascii: "E") }

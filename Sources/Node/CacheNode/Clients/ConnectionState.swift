@@ -70,7 +70,7 @@ struct ConnectionState: ~Copyable {
     private var hasFinishedSending = false
     /// True if the client closed its sending side during a pause.
     private var hasHungUp = false
-    /// True while the input that waited during a stall of the event loop is being read.
+    /// True while the input that waited during a stall or a long pause is being read.
     var isBehindStall = false
     /// True once the client has sent a command that may change an item.
     private(set) var hasWritten = false
