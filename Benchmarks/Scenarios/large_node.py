@@ -93,6 +93,7 @@ def restarting(options: argparse.Namespace) -> Result:
         and {after:.2f} us right after."""
     return text, [
         at_most("seconds for which the first restart stops a client", stopped, 0.3),
+        at_least("share of the items that the restart keeps", kept / keys, 1),
         at_most("cost of a read after the restart, over that before", after / before, 1.2),
     ]
 
@@ -108,8 +109,8 @@ def reply_times(node: Server, action: Callable[[], object]) -> list[float]:
         client.socket.setsockopt(socket.SOL_SOCKET, SO_TIMESTAMPNS, 1)
         thread.start()
         while thread.is_alive():
-            client.send(b"mg key:%d\r\n" % len(times))
-            sent = time.time_ns()
+            request, sent = b"mg key:%d\r\n" % len(times), time.time_ns()
+            client.send(request)
             _, stamps, _, _ = client.socket.recvmsg(64, 64)
             # The kernel begins to stamp packets a moment after it is asked to.
             for _, _, stamp in stamps:
@@ -136,6 +137,7 @@ def pausing(options: argparse.Namespace) -> Result:
         count = items(node)
         waits["nothing else happens"] = reply_times(node, lambda: time.sleep(8))
         waits["a prefix is flushed"] = reply_times(node, lambda: flush(b"kiln flush key:1*\r\n", b"END\r\n"))
+        assert items(node) == count - sum(str(number)[0] == "1" for number in range(keys)), "the sweep has not ended"
         waits["`flush_all` frees the rest"] = reply_times(node, lambda: flush(b"flush_all\r\n", b"OK\r\n"))
         os.sched_setaffinity(0, cpus)
         assert items(node) == 0, "the flush has not ended"
