@@ -28,8 +28,7 @@ public struct SegmentPool: Sendable {
     /// The gaps that exceed a lowered limit lose their pages in steps; see ``releaseSurplus()``.
     public var limitBytes: Int {
         didSet {
-            excusedSlots = 0
-            excusedSlots = max(0, min(space.gapSlots, space.backedSlots - limitSlots) - stepSlots)
+            excuse(space.backedSlots - (limitSlots - excusedSlots))
             space.shrink(to: backingLimit)
         }
     }
@@ -151,7 +150,8 @@ public struct SegmentPool: Sendable {
         // Always allow a shard enough slots for one item, even if the file system is nearly full.
         let floor = max(floorPerShard, min(count + 2 * geometry.segmentSlots, workingSlots))
         let isGuaranteed = request == .inExchange || held[shard] + count <= floor
-        guard isGuaranteed || usedSlots + count <= min(limitSlots, usableSlots) else { return nil }
+        guard isGuaranteed || usedSlots + count <= min(limitSlots - excusedSlots, usableSlots)
+        else { return nil }
         var first = space.takeGap(count)
         if first == nil {
             // Inherited slots may have pages, which do not count against the limit.
@@ -249,9 +249,14 @@ public struct SegmentPool: Sendable {
         if space.hasInherited {
             space.dropInherited(stepSlots)
         } else {
-            excusedSlots = max(0, excusedSlots - stepSlots)
+            excuse(excusedSlots)
         }
         space.shrink(to: backingLimit)
+    }
+
+    /// Excuses all but one step of an excess over the limit, as long as there are many gaps.
+    private mutating func excuse(_ excess: Int) {
+        excusedSlots = space.gapSlots > stepSlots ? max(0, excess - stepSlots) : 0
     }
 
     /// Returns the slots whose pages the caller must release before doing anything else.

@@ -118,7 +118,9 @@ struct SlotSpace: Sendable {
     mutating func dropInherited(_ count: Int) {
         var left = count
         while left > 0, let range = inherited.popLast() {
-            let part = range.suffix(left)
+            // Split between pages, because a part of a page would become a gap without memory.
+            let start = max(range.lowerBound, (range.upperBound - left) & ~(pageSlots - 1))
+            let part = start..<range.upperBound
             if part != range { inherited.append(range.lowerBound..<part.lowerBound) }
             backedSlots += part.count
             release(part, dropsPages: true)

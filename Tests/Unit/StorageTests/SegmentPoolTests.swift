@@ -182,6 +182,22 @@ struct SegmentPoolTests {
         #expect(steps.reduce(0, +) == 900 && steps.max() == (1 << 20) / Self.segmentBytes)
     }
 
+    @Test("a limit below the slots in use drops the gaps in steps too, and lets nobody fill them")
+    func loweredBelowUse() {
+        let box = pool(limit: 2_000, slots: 4_000)
+        for _ in 0..<2_000 { _ = box.acquire(1, shard: 0) }
+        for slot: UInt32 in stride(from: 1, to: 2_000, by: 2) {
+            box.release(slot, count: 1, shard: 0)
+        }
+        box.pool.limitBytes = 100 * Self.segmentBytes
+        while box.pool.hasSurplus {
+            #expect(box.takeDropped().count <= (1 << 20) / Self.segmentBytes)
+            #expect(box.acquire(1, shard: 0) == nil)
+            box.pool.releaseSurplus()
+        }
+        #expect(box.pool.gapBytes == 0 && box.isOvercommitted)
+    }
+
     @Test("a restart leaves most gaps for later, and uses none of them before it is dropped")
     func inheritedGaps() throws {
         let box = pool(limit: 2_000, slots: 4_000)

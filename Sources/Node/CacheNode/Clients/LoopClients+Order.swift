@@ -120,10 +120,6 @@ extension LoopClients {
 
     /// Unpauses a connection and schedules its buffered commands for the next iteration.
     mutating func resumeReads(_ connection: ConnectionPointer, _ router: inout ClusterRouter) {
-        if !connection.pointee.isPeer && connection.pointee.routing.hasWaitedLong(at: now.instant) {
-            connection.state.isBehindStall = true
-            hangUpsExpectedUntil = now.instant.advanced(by: StallWatch.timeout)
-        }
         connection.state.resume(at: now.second)
         proceed(connection, &router)
     }

@@ -47,8 +47,6 @@ struct LoopClients: ~Copyable {
     var tap: WatchTap
     /// The second in which timeouts were last checked, and whether a connection had one running.
     var lastReview: (second: UInt32, hasTimeouts: Bool) = (0, false)
-    /// The time until which a hang-up may still arrive behind the input of a long pause.
-    var hangUpsExpectedUntil = Instant(nanoseconds: .min)
     /// True once the loop is stopping and rejects new connections.
     var isStopping = false
 
