@@ -70,8 +70,10 @@ struct ConnectionState: ~Copyable {
     private var hasFinishedSending = false
     /// True if the client closed its sending side during a pause.
     private var hasHungUp = false
-    /// True while the input that waited during a stall or a long pause is being read.
+    /// True while the input that waited during a stall, or long for a buffer, is being read.
     var isBehindStall = false
+    /// True until the value that has waited long for a buffer is parsed.
+    private(set) var hasWaitedForBuffer = false
     /// True once the client has sent a command that may change an item.
     private(set) var hasWritten = false
     /// True once the client has sent anything other than a TLS handshake.
@@ -204,6 +206,7 @@ extension ConnectionState {
     ///   - second: The current time.
     @inline(__always)
     mutating func leaveBatch(hasRest: Bool, hasParsed: Bool, at second: UInt32) {
+        if hasParsed { hasWaitedForBuffer = false }
         isBatched = false
         if !hasRest && readsCommands {
             partial.startSecond = 0
@@ -306,6 +309,11 @@ extension ConnectionState {
 
     /// Records that the client of a paused connection has closed its sending side.
     mutating func noteHangUp() { hasHungUp = true }
+
+    /// Records a long wait for a buffer, during which a hang-up may have stayed behind the value.
+    mutating func noteLongWaitForBuffer() {
+        if !hasHungUp { (isBehindStall, hasWaitedForBuffer) = (true, true) }
+    }
 
     /// Ends the pause.
     mutating func resume(at second: UInt32) {

@@ -149,6 +149,9 @@ extension LoopClients {
             memory.uploaders.removeFirst()
             reserve(for: next)
             next.state.restartCommandTimeout(at: now.second)
+            if next.pointee.routing.hasWaitedLong(at: now.instant) {
+                next.state.noteLongWaitForBuffer()
+            }
             router.endBufferWait(of: next.pointee.routing)
         }
     }

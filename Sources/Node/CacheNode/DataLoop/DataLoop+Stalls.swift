@@ -24,11 +24,11 @@ extension DataLoop {
         }
     }
 
-    /// Looks for the hang-up of a client whose input did not all arrive during a stall or pause.
+    /// Looks for the hang-up of a client whose input did not all arrive during a stall or wait.
     @inline(never)
     mutating func reviewStalled(_ connection: ConnectionPointer) {
         connection.state.isBehindStall =
-            stalls.isRecent(at: now.instant) || now.instant < clients.hangUpsExpectedUntil
+            stalls.isRecent(at: now.instant) || connection.state.hasWaitedForBuffer
         guard connection.state.isBehindStall, SocketProbe.hasHungUp(connection.pointee.descriptor)
         else { return }
         connection.state.isBehindStall = false
