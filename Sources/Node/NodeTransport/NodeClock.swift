@@ -52,17 +52,6 @@ package struct NodeClock: Sendable {
             unixSeconds: Self.nanoseconds(CLOCK_REALTIME_COARSE) / 1_000_000_000)
     }
 
-    /// Returns the current ``reading``, with the date of `last` if that is under 4 ms old.
-    ///
-    /// The coarse system clock is no more exact than that.
-    package func reading(after last: ClockReading) -> ClockReading {
-        let now = now
-        guard manual == nil, now.nanoseconds >> 22 == last.instant.nanoseconds >> 22 else {
-            return reading
-        }
-        return ClockReading(instant: now, unixSeconds: last.unixSeconds)
-    }
-
     @inline(never)
     private static func reading(of manual: Unmanaged<ManualTime>) -> ClockReading {
         manual.takeUnretainedValue().reading

@@ -65,7 +65,7 @@ extension Forwarder {
     mutating func repeatMiss(
         _ read: PendingRequest, _ frame: PeerFrame, _ payload: UnsafeRawBufferPointer, _ link: Int
     ) -> Bool {
-        guard read.isToBackup, frame.kind == .reply,
+        guard frame.kind == .reply,
             payload.isEmpty || payload.starts(with: "EN".utf8),
             now < read.beganAt.advanced(by: .nanoseconds(Outage.waitNanoseconds)),
             let line = links[link]?.pointee.lines[read.line], let key = parser.key(of: line),

@@ -37,7 +37,8 @@ extension Forwarder {
             return nil
         }
         if request.line != PendingRequest.noLine,
-            repeatMiss(request, frame, payload, link) || endWrite(request, frame, payload, link)
+            request.isToBackup && repeatMiss(request, frame, payload, link)
+                || endWrite(request, frame, payload, link)
         {
             return nil
         }

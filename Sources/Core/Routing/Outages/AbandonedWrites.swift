@@ -22,8 +22,8 @@ public struct StallWatch: Sendable {
     /// The longest sleep of a thread that watches for other threads; half of ``timeout``.
     public static let checkMilliseconds = Int(Outage.waitNanoseconds / 2_000_000)
 
-    private var lastCheck: Instant
-    private var lastStall = Instant(nanoseconds: .min / 2)
+    @usableFromInline var lastCheck: Instant
+    @usableFromInline var lastStall = Instant(nanoseconds: .min / 2)
 
     /// Creates the watch of an event loop that starts now.
     public init(at now: Instant) { lastCheck = now }
@@ -31,6 +31,7 @@ public struct StallWatch: Sendable {
     /// Returns true if ``timeout`` has passed since the previous call.
     ///
     /// The event loop must then report every client that has hung up, before it executes anything.
+    @inlinable
     public mutating func hasStalled(at now: Instant) -> Bool {
         defer { lastCheck = now }
         let hasStalled = now.nanoseconds &- lastCheck.nanoseconds >= Outage.waitNanoseconds

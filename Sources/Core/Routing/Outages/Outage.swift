@@ -2,9 +2,10 @@
 internal import Primitives
 
 /// A period in which one owner executes no writes, counted from the first write that had to wait.
+@usableFromInline
 struct Outage: Equatable, Sendable {
     /// The age up to which writes wait for the owner; MediaWiki's timeout is 500 ms.
-    static let waitNanoseconds: Int64 = 400_000_000
+    @inlinable static var waitNanoseconds: Int64 { 400_000_000 }
     /// The age up to which deletes wait for the owner; most clients' timeouts are a second or more.
     static let deleteWaitNanoseconds: Int64 = 800_000_000
     /// The age from which writes get errors; a lost node is replaced in about half this time.

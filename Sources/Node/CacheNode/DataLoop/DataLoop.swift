@@ -175,7 +175,7 @@ struct DataLoop: ~Copyable {
                 epoll_wait(clients.epoll, events, Int32(Self.eventLimit), waitMilliseconds)
             }
         let isQuiet = ready <= 0 && clients.yielded.isEmpty
-        clients.now = shared.clock.reading(after: now)
+        advanceClock()
         checkForStall(at: now.instant)
         for position in 0..<Int(max(0, ready)) {
             handle(kiln_epoll_data(events + position), kiln_epoll_events(events + position))
@@ -183,7 +183,7 @@ struct DataLoop: ~Copyable {
         if clients.encryption.workspace != nil { continueDecrypting() }
         // Read the clock after the iteration's last `recv`, so that no request is checked against a
         // time before its arrival.
-        clients.now = shared.clock.reading(after: now)
+        advanceClock()
         checkForStall(at: now.instant)
         if router.isActive { traffic.beginTurn(&clients, &router) } else { router.idle(at: now) }
         if clients.hasRunnableStream { clients.runStreams(&router) }
@@ -247,6 +247,16 @@ struct DataLoop: ~Copyable {
         stalls.endSleep(watchedBy: watch, at: time)
         counters.set(.lastTurn, to: UInt64(bitPattern: time.nanoseconds))
         return ready
+    }
+
+    /// Reads the clock, but the date only once in 4 ms, because the coarse date is no more exact.
+    @inline(__always)
+    private mutating func advanceClock() {
+        let last = now.instant
+        clients.now.instant = shared.clock.now
+        if now.instant.nanoseconds >> 22 != last.nanoseconds >> 22 {
+            clients.now = shared.clock.reading
+        }
     }
 
     /// Refreshes the clock and the serve lease in the middle of an iteration.

@@ -103,10 +103,14 @@ open class PeerConnection {
         self.caller = caller
         self.place = place
         self.number = number
-        output.sendAtOnce = { [weak self] in self?.sendAtOnce($0, $1) ?? 0 }
+        // A weak reference would make every retain and release of this object take the slow path.
+        output.sendAtOnce = { [unowned self] in sendAtOnce($0, $1) }
     }
 
-    deinit { input.release() }
+    deinit {
+        outgoing.sendAtOnce = nil
+        input.release()
+    }
 
     // MARK: Opening
 
