@@ -38,7 +38,7 @@ extension DataLoop {
         clients.closeCutConnections(&router)
         counters.add(.keys, count)
         batch.removeAll()
-        if let count = router.batchLimit { batch.shorten(to: count) }
+        if hasFlash, let count = router.batchLimit { batch.shorten(to: count) }
         traffic.carryOut(&clients, &router)
     }
 

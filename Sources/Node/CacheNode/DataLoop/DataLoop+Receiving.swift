@@ -13,6 +13,7 @@ extension DataLoop {
     private static let privateReceiveBytes = 4 << 10
 
     /// Reads the available input from a connection.
+    @inline(__always)
     mutating func receive(_ connection: ConnectionPointer) {
         if connection.state.hasYielded { return }
         if connection.state.upload != nil { return receiveUpload(connection) }

@@ -81,6 +81,8 @@ struct DataLoop: ~Copyable {
     let hasFillRules: Bool
     /// True if the node keeps copies in shared memory.
     let sharesMemory: Bool
+    /// True if evicted values go to flash.
+    let hasFlash: Bool
 
     var number: Int { clients.number }
 
@@ -122,6 +124,7 @@ struct DataLoop: ~Copyable {
         windows = .allocate(capacity: Self.eventLimit)
         isClustered = shared.cluster != nil
         sharesMemory = shared.regions != nil
+        hasFlash = shared.shards.flash != nil
         hasFillRules = !shared.configuration.fillRules.isEmpty
     }
 

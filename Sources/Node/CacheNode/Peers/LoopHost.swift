@@ -19,23 +19,27 @@ final class LoopHost: RouterHost {
     private let shared: NodeShared
     private let shards: ShardAccess
     private let parser: RequestParser
+    /// Each iteration reads these, and going through `shared` would retain them each time.
+    private let cluster: ClusterShared?
+    private let outages: SharedOutages?
     let loop: Int
 
     init(_ shared: NodeShared, loop: Int, _ parser: RequestParser) {
         (self.shared, self.loop, self.parser) = (shared, loop, parser)
         shards = shared.shards.access
+        (cluster, outages) = (shared.cluster, shared.cluster?.outages)
     }
 
     var loops: Int { shared.configuration.threads }
     var now: Instant { shared.clock.now }
     var servedRequests: UInt64? { shared.counters[loop][.keys] }
-    var lease: ServeLease { shared.cluster?.lease ?? ServeLease() }
+    var lease: ServeLease { cluster?.lease ?? ServeLease() }
     var leaseCells: LeaseCells? { shared.coherence?.leases.cells }
     var copiesHotKeys: Bool { shared.hotKeys.mode == .on }
     var near: (any NearHost)? { shared.regions }
     var flash: (any FlashDevice)? { shared.shards.flash }
     var count: Int { shards.count }
-    var owesDeletes: Bool { shared.cluster?.outages.owesDeletes ?? false }
+    var owesDeletes: Bool { outages?.owesDeletes ?? false }
 
     /// The cluster and hot-key replication state, which must not be accessed on a standalone node.
     private var clustered: (cluster: ClusterShared, copies: CoherenceShared) {
