@@ -16,6 +16,7 @@ import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
+from functools import partial
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -125,10 +126,12 @@ def pausing(options: argparse.Namespace) -> Result:
     writes += ["--ratio", "1:0", "--clients", "1", "--pipeline", "32", "--requests", str(keys)]
     with Server("kiln", "-t", "1", "-m", str(keys * SMALL_BYTES // 900_000)) as node, node.connect() as client:
 
-        def flush(command: bytes, end: bytes) -> None:
+        def flush(command: bytes, end: bytes, left: int) -> None:
             time.sleep(0.3)
             client.ask(command, end)
-            time.sleep(8)
+            deadline = time.monotonic() + 120
+            while items(node) != left and time.monotonic() < deadline:
+                time.sleep(1)
 
         pin(node)
         cpus = os.sched_getaffinity(0)
@@ -136,11 +139,14 @@ def pausing(options: argparse.Namespace) -> Result:
         waits = {"the index grows": reply_times(node, lambda: bench(node.name, writes, CLIENT_CPUS))}
         count = items(node)
         waits["nothing else happens"] = reply_times(node, lambda: time.sleep(8))
-        waits["a prefix is flushed"] = reply_times(node, lambda: flush(b"kiln flush key:1*\r\n", b"END\r\n"))
-        assert items(node) == count - sum(str(number)[0] == "1" for number in range(keys)), "the sweep has not ended"
-        waits["`flush_all` frees the rest"] = reply_times(node, lambda: flush(b"flush_all\r\n", b"OK\r\n"))
+        unflushed = count - sum(str(number)[0] == "1" for number in range(keys))
+        for name, command, end, left in (
+            ("a prefix is flushed", b"kiln flush key:1*\r\n", b"END\r\n", unflushed),
+            ("`flush_all` frees the rest", b"flush_all\r\n", b"OK\r\n", 0),
+        ):
+            waits[name] = reply_times(node, partial(flush, command, end, left))
+            assert items(node) == left, f"the work has not ended while {name}"
         os.sched_setaffinity(0, cpus)
-        assert items(node) == 0, "the flush has not ended"
     lines = [
         f"- While {name}: {times[len(times) * 999 // 1000]:.2f} ms, and {times[-1]:.2f} ms at most."
         f" {sum(wait > 2 for wait in times):,} of {len(times):,} replies take over 2 ms."
