@@ -173,6 +173,9 @@ public struct ClusterRouter: ~Copyable {
         outages.begin(isReopening: lease.isReopening)
     }
 
+    /// True while this event loop sends or receives a hand-off, which can keep it from sleeping.
+    public var isHandingOff: Bool { handOffs.isActive }
+
     /// Sets the time of an iteration in which the router is not active.
     @inlinable
     public mutating func idle(at now: ClockReading) { self.now = now }

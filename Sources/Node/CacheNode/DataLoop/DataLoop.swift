@@ -168,7 +168,7 @@ struct DataLoop: ~Copyable {
         // Let other threads on this CPU, such as a local client, run first, so that this iteration
         // finds more connections ready and forms a larger batch. The call is cheap if no thread is
         // waiting.
-        if shared.configuration.threads > 1 { sched_yield() }
+        if shared.configuration.threads > 1 || isClustered && router.isHandingOff { sched_yield() }
         let ready =
             if !maySleep || hasPendingWork || pacing.isHolding {
                 epoll_wait(clients.epoll, events, Int32(Self.eventLimit), 0)
