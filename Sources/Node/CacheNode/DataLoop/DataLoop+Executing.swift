@@ -38,7 +38,7 @@ extension DataLoop {
         clients.closeCutConnections(&router)
         counters.add(.keys, count)
         batch.removeAll()
-        if hasFlash, let count = router.batchLimit { batch.shorten(to: count) }
+        if shared.shards.flash != nil, let count = router.batchLimit { batch.shorten(to: count) }
         traffic.carryOut(&clients, &router)
     }
 

@@ -81,8 +81,6 @@ struct DataLoop: ~Copyable {
     let hasFillRules: Bool
     /// True if the node keeps copies in shared memory.
     let sharesMemory: Bool
-    /// True if evicted values go to flash.
-    let hasFlash: Bool
 
     var number: Int { clients.number }
 
@@ -124,7 +122,6 @@ struct DataLoop: ~Copyable {
         windows = .allocate(capacity: Self.eventLimit)
         isClustered = shared.cluster != nil
         sharesMemory = shared.regions != nil
-        hasFlash = shared.shards.flash != nil
         hasFillRules = !shared.configuration.fillRules.isEmpty
     }
 
