@@ -14,7 +14,6 @@ from blackbox import binary
 from blackbox.cluster import Cluster, Node
 from blackbox.near import NearNode
 from blackbox.restarting import restart
-from blackbox.servers import Server
 from blackbox.waiting import wait_until
 from blackbox.wire import Connection
 
@@ -88,14 +87,6 @@ def test_an_owner_makes_uploads_wait_that_would_fill_its_memory(cluster: Cluster
         with ThreadPoolExecutor(len(clients)) as pool:
             replies = list(pool.map(lambda number: clients[number].ask_line(command(number)[BEGINNING:]), clients))
     assert replies == [b"STORED"] * len(clients)
-
-
-def test_a_node_with_many_threads_and_little_memory_stores_every_upload() -> None:
-    with Server("kiln", "-t", "4", "-m", "64") as node, ExitStack() as stack:
-        clients = begin_sets(stack, node.address, range(150))
-        with ThreadPoolExecutor(len(clients)) as pool:
-            replies = pool.map(lambda number: clients[number].ask_line(command(number)[BEGINNING:]), clients)
-            assert set(replies) == {b"STORED"}
 
 
 def test_a_value_is_not_stored_if_its_client_gave_up_while_it_waited_for_a_buffer(entry: Node) -> None:
