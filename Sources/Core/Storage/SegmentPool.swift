@@ -254,7 +254,7 @@ public struct SegmentPool: Sendable {
         space.shrink(to: backingLimit)
     }
 
-    /// Excuses all but one step of an excess over the limit, as long as there are many gaps.
+    /// Lets the pool exceed its limit by `excess` minus one step, unless few gaps are left.
     private mutating func excuse(_ excess: Int) {
         excusedSlots = space.gapSlots > stepSlots ? max(0, excess - stepSlots) : 0
     }

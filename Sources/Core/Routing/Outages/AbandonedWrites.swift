@@ -60,7 +60,7 @@ extension Command {
 
     /// The oversize write that stands in for this one once its client has given up.
     ///
-    /// Refusing it deletes the old item, if this write would have replaced any item.
+    /// Refusing it deletes the old item, unless this write is an `add` or needs a matching CAS.
     public var abandoned: Command {
         var command = self
         command.verb = isAdd || needsMatchingCAS ? .add : .set

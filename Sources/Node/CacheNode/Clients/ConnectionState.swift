@@ -70,9 +70,9 @@ struct ConnectionState: ~Copyable {
     private var hasFinishedSending = false
     /// True if the client closed its sending side during a pause.
     private var hasHungUp = false
-    /// True while the input that waited during a stall, or long for a buffer, is being read.
+    /// True while input is being read that was delayed by a stall or by a long wait for a buffer.
     var isBehindStall = false
-    /// True until the value that has waited long for a buffer is parsed.
+    /// True from a long wait for a buffer until the waiting value is parsed.
     private(set) var hasWaitedForBuffer = false
     /// True once the client has sent a command that may change an item.
     private(set) var hasWritten = false

@@ -249,7 +249,7 @@ struct DataLoop: ~Copyable {
         return ready
     }
 
-    /// Reads the clock, but the date only once in 4 ms, because the coarse date is no more exact.
+    /// Reads the clock, and the date only every 4 ms, which is the coarse clock's resolution.
     @inline(__always)
     private mutating func advanceClock() {
         let last = now.instant
