@@ -169,8 +169,10 @@ extension ControlPlaneInstance {
     mutating func receive(
         _ request: LeaseRequest, from sender: NodeID, at now: Instant, _ effects: inout [Effect]
     ) {
-        // Near nodes leave a part of the limit to the nodes whose keys depend on a lease.
-        let limit = isNear(sender) ? settings.requestLimit * 7 / 8 : settings.requestLimit
+        // All members may ask at the same heartbeat. Near nodes leave a part of the limit to the
+        // nodes whose keys depend on a lease.
+        let spare = isNear(sender) ? settings.requestLimit * 7 / 8 : settings.requestLimit
+        let limit = (state.topology?.members.count ?? 0) + spare
         guard leaderState != nil, tickets.count < limit else { return }
         let isNamed =
             state.topology?.members.contains {
@@ -182,6 +184,7 @@ extension ControlPlaneInstance {
         let isPatient = mayWait(sender, request, at: now)
         let ticket = addTicket(.lease(from: sender, request))
         stepRaft(.read(ticket: ticket, isPatient: isPatient), at: now, &effects)
+        if !isPatient { stepRaft(.hurry(learner: sender), at: now, &effects) }
         guard request.predecessor != 0, !isNamed else { return }
         leaderState?.nextLook = now
         govern(at: now, &effects)

@@ -69,12 +69,18 @@ extension ControlPlaneInstance {
         guard !isDraining else { return }
         isDraining = true
         while writesInFlight == 0, !queue.isEmpty {
-            let next = queue.removeFirst()
-            if case .persist(let persistence) = next, hasDisk {
+            if case .persist(let persistence) = queue[0], hasDisk {
+                queue.removeFirst()
                 carryOut(.persist(gather(persistence)), at: now, &effects)
-            } else {
-                carryOut(next, at: now, &effects)
+                continue
             }
+            // Thousands of messages can wait behind one write, so they are removed together.
+            let write = queue.dropFirst().firstIndex {
+                if case .persist = $0 { true } else { false }
+            }
+            let ready = Array(queue[..<(write ?? queue.count)])
+            queue.removeFirst(ready.count)
+            for effect in ready { carryOut(effect, at: now, &effects) }
         }
         isDraining = false
         trustLogIfCaughtUp(at: now, &effects)

@@ -17,7 +17,7 @@ extension ControlPlaneInstance {
         if case .lock(let request) = request { return take(request, ticket, at: now, &effects) }
         guard let topology = state.topology else { return refuse(.noCluster) }
         let underWay =
-            tickets.count + pending.count + spreading.count + flushing.queue.waiting.count
+            proposalCount + spreading.count + flushing.queue.waiting.count
         guard underWay < settings.requestLimit else { return refuse(.busy) }
         let command: Command
         switch request {
@@ -75,6 +75,9 @@ extension ControlPlaneInstance {
         tickets.append(Ticket(number: nextTicket, kind: kind))
         return nextTicket
     }
+
+    /// The number of this node's proposals in flight.
+    var proposalCount: Int { tickets.count(where: \.isProposal) + pending.count }
 
     mutating func takeTicket(_ number: UInt64) -> Ticket.Kind? {
         tickets.firstIndex { $0.number == number }.map { tickets.remove(at: $0).kind }

@@ -328,7 +328,7 @@ struct ToldMember: Equatable, Sendable {
 // State exposed to the caller, to invariant checks and to operators.
 extension ControlPlaneInstance {
     /// This node.
-    public var id: NodeID { identity.id }
+    public var id: NodeID { raft.id }
 
     /// True while this node leads the cluster.
     public var isLeader: Bool { raft.role == .leader }

@@ -9,18 +9,36 @@ extension RaftInstance {
         beginRound(at: now, &effects)
     }
 
-    /// Sends a heartbeat with a new round number to every member.
-    mutating func beginRound(at now: Instant, _ effects: inout [Effect]) {
+    /// Sends a heartbeat with a new round number to the members.
+    ///
+    /// A round that only confirms reads leaves out the learners. Their answers confirm nothing, and
+    /// every member may ask for a read, so the messages would grow with the square of their number.
+    mutating func beginRound(
+        isForReads: Bool = false, at now: Instant, _ effects: inout [Effect]
+    ) {
         guard var leading = leadership else { return }
         leading.round += 1
-        leading.heartbeatDue = now.advanced(by: settings.heartbeatInterval)
-        for peer in leading.peers {
-            let commit = min(commitIndex, peer.match)
-            sendAtOnce(
-                .heartbeat(commitIndex: commit, round: leading.round), to: peer.id, &effects)
+        let voters = configuration.voters
+        let receivers = isForReads ? leading.peers.filter { voters.contains($0.id) } : leading.peers
+        if receivers.count == leading.peers.count {
+            leading.heartbeatDue = now.advanced(by: settings.heartbeatInterval)
         }
+        for peer in receivers { sendHeartbeat(to: peer, round: leading.round, &effects) }
         leadership = leading
         confirmReads(at: now, &effects)
+    }
+
+    /// Sends a learner a heartbeat of the current round; its answer shows what it lacks.
+    func sendHeartbeat(toLearner learner: NodeID, _ effects: inout [Effect]) {
+        guard let leading = leadership, !configuration.voters.contains(learner),
+            let position = leading.position(of: learner)
+        else { return }
+        sendHeartbeat(to: leading.peers[position], round: leading.round, &effects)
+    }
+
+    private func sendHeartbeat(to peer: Progress, round: UInt64, _ effects: inout [Effect]) {
+        let commit = min(commitIndex, peer.match)
+        sendAtOnce(.heartbeat(commitIndex: commit, round: round), to: peer.id, &effects)
     }
 
     mutating func receiveHeartbeatResponse(

@@ -36,7 +36,7 @@ extension RaftInstance {
                 asker: asker, isPatient: isPatient, round: round + 1,
                 index: knowsCommits ? commitIndex : nil))
         // Keep at most one heartbeat round in flight. Reads that arrive meanwhile share the next.
-        if !isRoundUnderWay, !isPatient { beginRound(at: now, &effects) }
+        if !isRoundUnderWay, !isPatient { beginRound(isForReads: true, at: now, &effects) }
     }
 
     /// Grants the reads for which a majority has confirmed this server's leadership.
@@ -49,7 +49,9 @@ extension RaftInstance {
             grant(read.asker, index, at: now, &effects)
         }
         let hasWaiting = leading.reads.contains { $0.round > leading.round && !$0.isPatient }
-        if hasWaiting, confirmed == leading.round { beginRound(at: now, &effects) }
+        if hasWaiting, confirmed == leading.round {
+            beginRound(isForReads: true, at: now, &effects)
+        }
     }
 
     /// Assigns the commit index to reads that arrived before this term's first entry was committed.

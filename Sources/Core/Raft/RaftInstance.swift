@@ -43,6 +43,9 @@ public struct RaftInstance: Sendable {
         /// The given server has restarted. If it is a diskless learner, it has lost its log, so the
         /// leader resends the entries. Servers other than the leader ignore this.
         case restarted(NodeID)
+        /// This learner is waiting for entries, so lost ones should be sent again before the next
+        /// regular heartbeat.
+        case hurry(learner: NodeID)
     }
 
     /// An action that the instance asks the caller to carry out.
@@ -221,6 +224,7 @@ public struct RaftInstance: Sendable {
         case .transferLeadership(let target): transfer(to: target, at: now, &effects)
         case .snapshotTaken(let index, let data): compact(through: index, data)
         case .restarted(let peer): noteRestart(of: peer, at: now)
+        case .hurry(let learner): sendHeartbeat(toLearner: learner, &effects)
         }
         finishStep(from: start, before, &effects)
     }

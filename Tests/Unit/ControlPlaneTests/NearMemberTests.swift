@@ -33,6 +33,28 @@ import Testing
         #expect(!cluster["b"].events.contains(.leaseHeld(false)))
     }
 
+    @Test func moreMembersThanTheRequestLimitKeepTheirLeases() throws {
+        var cluster = TestNodes()
+        cluster.settings.requestLimit = 2
+        try cluster.start("a", .found(RingSettings()))
+        for name in ["b", "c"] { try cluster.start(name, seed) }
+        let near = (0..<12).map { "web\($0)" }
+        for name in near { try cluster.start(name, seed, weight: 0, hasDisk: false, isNear: true) }
+        cluster.run(milliseconds: 5_000)
+        // Lease requests that wait for a heartbeat do not count against administrators.
+        for ticket in UInt64(1)...8 {
+            cluster.step(.request(.flush, ticket: ticket), on: "a")
+            cluster.run(milliseconds: 550)
+            let epoch = try #require(cluster["a"].instance.topology?.epoch)
+            #expect(cluster["a"].answers[ticket] == .done(epoch: epoch))
+        }
+        cluster.run(milliseconds: 3_000)
+        for name in near + ["a", "b", "c"] {
+            #expect(cluster.now < cluster[name].lease.end, "\(name)")
+            #expect(!cluster[name].events.contains(.leaseHeld(false)), "\(name)")
+        }
+    }
+
     @Test func nearNodesDoNotRaiseTheNumberOfVoters() throws {
         let (cluster, _) = try formed(["a", "b", "c", "d", "e"], near: 2)
         #expect(cluster["a"].instance.raft.configuration.voters.count == 3)

@@ -49,6 +49,19 @@ import Testing
         return (cluster, leader, learners)
     }
 
+    @Test func readsSendLearnersNothingAndDoNotDelayTheirHeartbeats() throws {
+        var (cluster, leader, learners) = try oneVoterAndTwoLearners()
+        let before = cluster.messageCount
+        for ticket in UInt64(1)...1_000 {
+            cluster.step(leader, .read(ticket: ticket))
+            cluster.run(milliseconds: 1)
+        }
+        #expect(cluster.server(leader).reads.count == 1_000)
+        let rounds = 1_000 / RaftInstance.Settings().heartbeatMilliseconds
+        let exchanges = (cluster.messageCount - before) / 2 / learners.count
+        #expect((rounds - 1...rounds + 1).contains(exchanges))
+    }
+
     @Test func theOnlyVoterPromotesTwoAndNeedsOneOfThem() throws {
         var (cluster, leader, learners) = try oneVoterAndTwoLearners()
         cluster.crash(learners[0])

@@ -15,7 +15,7 @@ extension ControlPlaneInstance {
     /// Proposes a report unless it is known; the data plane repeats it if the proposal is lost.
     mutating func report(_ report: BackupReport, at now: Instant, _ effects: inout [Effect]) {
         guard let topology = state.topology, topology.backup(of: id)?.id == report.id,
-            tickets.count + pending.count < settings.requestLimit
+            proposalCount < settings.requestLimit
         else { return }
         let isNews =
             switch report.status {
