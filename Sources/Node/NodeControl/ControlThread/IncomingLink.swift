@@ -368,7 +368,7 @@ extension ControlThread {
             // If another node used to have this address, the peer would keep sending to it forever,
             // so close the link. Keep it if the peer also sends messages for this node.
             if let receiver = message.receiver {
-                if receiver == instance.id {
+                if receiver == cluster.member.id {
                     link.meantAt = now
                 } else if now >= link.meantAt.advanced(by: Self.misdirectedLinkTimeout) {
                     refuse(&link, "its messages are addressed to another node")

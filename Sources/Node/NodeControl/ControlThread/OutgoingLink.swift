@@ -19,6 +19,8 @@ final class OutgoingLink: PeerConnection {
     /// Messages that are queued until the greeting has shown whether the peer has a key.
     private var waiting: [[UInt8]] = []
     private var waitingBytes = 0
+    /// The peer's resolved address, formatted once when the link opens.
+    var targetText = ""
     /// The time of the last send.
     var lastUsed = Instant(nanoseconds: 0)
 
@@ -37,7 +39,7 @@ final class OutgoingLink: PeerConnection {
         }
         let sealed =
             isKeyless && keyring.admitsKeyless
-            ? ClusterKey.none.seal(text) : keyring.seal(text, .stream, to: target?.text ?? "")
+            ? ClusterKey.none.seal(text) : keyring.seal(text, .stream, to: targetText)
         let head = (0..<4).map { UInt8(truncatingIfNeeded: sealed.count >> (8 * $0)) }
         output.append(head.span.bytes)
         output.append(sealed.span.bytes)
@@ -93,6 +95,7 @@ extension ControlThread {
         use(link) { () throws(PeerFailure) in
             let progress = try link.handle(events, at: now, asOneOf: { names(at: link.address) })
             guard case .opened = progress else { return }
+            link.targetText = link.target?.text ?? ""
             for text in link.takeWaiting() { link.add(text, cluster.keyring) }
             try link.transmit()
         }
