@@ -21,7 +21,7 @@ struct Reopening {
     /// The segments, coldest first; they are loaded from the end.
     var slots: ArraySlice<UInt32>
     /// Keys that were changed since the process began.
-    var changed = KeyFilter()
+    var changed: KeyFilter
     /// The sequence number of the last loaded segment.
     ///
     /// It decreases, so that the colder segments, which load later, are evicted first.
@@ -30,11 +30,22 @@ struct Reopening {
     var awaitsMore = false
     /// An upper bound on the versions of the previous process.
     var bound = Version.lowest
+    /// True if the remaining segments must not be used, and are only freed.
+    var isDiscarding = false
 
     /// The starting value of `sequence`; segments sealed by this process get higher numbers.
     static let firstSequence: UInt64 = 1 << 50
 
-    init(_ slots: [UInt32]) { self.slots = slots[...] }
+    /// The shard's bytes for each bit of `changed`; a larger shard loads longer, so more keys change.
+    private static let bytesPerBit = 128
+    private static let bitLimit = 1 << 28
+
+    init(_ slots: [UInt32], shareBytes: Int) {
+        self.slots = slots[...]
+        var bits = KeyFilter.bitCount
+        while bits < min(shareBytes / Self.bytesPerBit, Self.bitLimit) { bits *= 2 }
+        changed = KeyFilter(bitCount: bits)
+    }
 
     /// True if nothing is left to load.
     var isOver: Bool { slots.isEmpty && !awaitsMore }
@@ -146,7 +157,8 @@ extension Store {
         nextSequence = Reopening.firstSequence
         for slot in remains.slots { counts.slots += Int(info(slot).pointee.runCount) }
         let ranked = remains.slots.map { (slot: $0, heat: heat(of: $0)) }
-        reopening = Reopening(ranked.sorted { $0.heat < $1.heat }.map(\.slot))
+        reopening = Reopening(
+            ranked.sorted { $0.heat < $1.heat }.map(\.slot), shareBytes: configuration.shareBytes)
         reopening?.awaitsMore = remains.awaitsMore
         reopening?.bound = latestVersion
         if flushes == nil {
@@ -210,7 +222,13 @@ extension Store {
             return takeArrival(at: now, isStopping: isStopping)
         }
         if let slot = reopening?.slots.popLast() {
-            if isStopping { keep(slot, at: now) } else { read(slot, at: now) }
+            if reopening?.isDiscarding == true {
+                drop(slot)
+            } else if isStopping {
+                keep(slot, at: now)
+            } else {
+                read(slot, at: now)
+            }
         }
         if reopening?.isOver == true { reopening = nil }
         return true
@@ -336,11 +354,13 @@ extension Store {
         return true
     }
 
+    /// Gives up the items that are not loaded yet; the steps of loading then free their segments.
     private mutating func dropAllUnread(_ reason: LoadingLoss) {
+        guard reopening?.isDiscarding == false else { return }
         if reopening?.isOver == false { source.reportLoss(reason) }
-        for slot in reopening?.slots ?? [] { drop(slot) }
         if reopening?.awaitsMore == true { source.refuseArrivals() }
-        reopening = nil
+        reopening?.awaitsMore = false
+        reopening?.isDiscarding = true
     }
 
     mutating func drop(_ slot: UInt32) {

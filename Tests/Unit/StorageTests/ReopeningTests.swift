@@ -125,16 +125,36 @@ import Testing
         #expect(isReopening && all == 6_000)
         var hash = SeededGenerator(seed: 1)
         var count = 0
-        while store.isReopening, count < KeyFilter.bitCount {
+        while copy.losses.withLock({ $0.isEmpty }), count < KeyFilter.bitCount {
             store.noteChange(KeyHash(value: hash.next()))
             count += 1
         }
+        store.noteChange(KeyHash(value: hash.next()))
+        // The segments are freed in steps.
+        #expect(store.statistics.evictions == 0)
+        while store.stepReopening(at: bed.clock.now) {}
         let counts = store.statistics
         #expect(count < KeyFilter.bitCount)
         #expect(
             counts.items == 0 && counts.evictions == 6_000
                 && counts.heldBytes <= Store.spareLimit * (32 << 10))
         #expect(copy.losses.withLock { $0 } == [.tooManyChanges])
+    }
+
+    @Test("a larger shard remembers more changes while it loads")
+    func filterGrowsWithShard() {
+        var (small, large) = (
+            Reopening([], shareBytes: 64 << 20), Reopening([], shareBytes: 4 << 30)
+        )
+        var hash = SeededGenerator(seed: 1)
+        for _ in 0..<KeyFilter.bitCount {
+            let key = KeyHash(value: hash.next())
+            small.changed.insert(key)
+            large.changed.insert(key)
+        }
+        #expect(small.changed.isFull && !large.changed.isFull)
+        #expect(
+            (0..<10_000).count { _ in large.changed.contains(KeyHash(value: hash.next())) } < 100)
     }
 
     @Test("a stop during loading keeps the items that were not changed", arguments: [0, 500])

@@ -102,7 +102,10 @@ struct SavedSegmentTests {
         var store = copy.makeStore()
         store.reopen(remains)
         var hash = SeededGenerator(seed: 1)
-        while store.isReopening { store.noteChange(KeyHash(value: hash.next())) }
+        for _ in 0..<KeyFilter.bitCount { store.noteChange(KeyHash(value: hash.next())) }
+        while store.stepReopening(at: bed.clock.now) {}
+        let isReopening = store.isReopening
+        #expect(!isReopening)
         #expect(copy.refusals.load(ordering: .relaxed) == 1)
     }
 }
