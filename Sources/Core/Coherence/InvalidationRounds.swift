@@ -143,11 +143,16 @@ public struct InvalidationRounds: Sendable {
     /// The number of keys tracked.
     public var count: Int { keys.count }
 
+    /// The most keys of near nodes that ``contains(where:)`` examines, in about a millisecond.
+    static let searchLimit = 4_096
+
     /// Returns true if another node may have a copy of a key that matches `isMeant`.
     ///
     /// This includes temporary copies. Their nodes are not listed as holders, but the key's
-    /// invalidation stays in progress until they expire.
+    /// invalidation stays in progress until they expire. A directory that is too large to search in
+    /// one step of a loop always matches.
     public func contains(where isMeant: (KeyHash) -> Bool) -> Bool {
+        if near.directory.table.count > Self.searchLimit { return true }
         let isListed = keys.contains { value, key in
             (!key.holders.isEmpty || key.round != nil) && isMeant(KeyHash(value: value))
         }

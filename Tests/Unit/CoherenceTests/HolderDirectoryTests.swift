@@ -101,6 +101,23 @@ struct NearOwner {
         for key in 0..<keys { #expect(Set(table.slots(of: key)) == model[key] ?? []) }
     }
 
+    @Test("a prefix flush searches only a small directory")
+    func searchIsBounded() {
+        var owner = NearOwner(byteLimit: 1 << 20)
+        var examined = 0
+        func search() -> Bool {
+            examined = 0
+            return owner.rounds.contains { _ in
+                examined += 1
+                return false
+            }
+        }
+        for key in 1...InvalidationRounds.searchLimit { owner.fetch(KeyHash(value: UInt64(key))) }
+        #expect(!search() && examined == InvalidationRounds.searchLimit)
+        owner.fetch(KeyHash(value: 1 << 40))
+        #expect(search() && examined == 0)
+    }
+
     @Test("a write waits for the near nodes that hold its key, and for no others")
     func waitsForHolders() {
         var owner = NearOwner()
