@@ -51,6 +51,21 @@ import Testing
         #expect(owners.linkedMembers.count { $0 } == 4)
     }
 
+    @Test func aRemovedNodeKeepsItsLinksAndOpensNoneToNearNodes() throws {
+        let bench = try nearBench(members: 5)
+        let topology = bench.table.topology
+        try bench.install(topology.changing(members: Array(topology.members.dropFirst())))
+        #expect((1..<5).filter { bench.link($0) >= 0 } == [1])
+
+        let owner = try Bench(members: 2)
+        var near = Bench.member(2)
+        (near.weight, near.isNear) = (0, true)
+        try owner.install(
+            owner.table.topology.changing(members: (0...1).map(Bench.member) + [near]))
+        try owner.install(owner.table.topology.changing(members: [Bench.member(1), near]))
+        #expect(owner.link(1) >= 0 && owner.link(2) >= 0)
+    }
+
     @Test func aMessageToAnotherNearNodeOpensALinkForAMoment() throws {
         let bench = try nearBench(members: 3)
         let other = Bench.member(2).id

@@ -115,12 +115,14 @@ public struct LinkTable: ~Copyable {
     mutating func install(_ table: RoutingTable, effects: inout [RouterEffect]) -> [Int] {
         let (former, isLinked) = (numbers, table.linkedMembers)
         numbers = table.topology.members.enumerated().map { place, member in
-            guard isLinked[place] else { return -1 }
+            // An owner that was removed still needs its links to invalidate the near nodes' copies.
+            guard isLinked[place] || table.ownIndex == nil else { return -1 }
             let known = former.first { number in
                 self[number]?.pointee.member.id == member.id
                     && self[number]?.pointee.member.peer == member.peer
             }
             if let known { return known }
+            guard isLinked[place] else { return -1 }
             let link = add(to: member)
             self[link]?.pointee.isSuspect = suspects.contains(member.id)
             effects.append(.connect(link: link))
