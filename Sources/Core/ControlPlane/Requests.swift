@@ -140,6 +140,8 @@ struct Leaving: Sendable {
     var step = Step.items
     /// The time beyond which running hand-offs do not postpone the deadline.
     var limit = Instant(nanoseconds: .min)
+    /// The time until which the node waits for the others to stop too.
+    var lingersUntil = Instant(nanoseconds: .min)
     /// The deadline for this step.
     var deadline: Instant
     /// The time of the next retry.

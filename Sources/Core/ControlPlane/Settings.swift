@@ -83,6 +83,9 @@ public struct ControlPlaneSettings: Equatable, Sendable {
     ///
     /// The lower bound starts again while hand-offs are running, until the upper one has passed.
     public var drainMilliseconds = 10_000...10_000
+    /// Milliseconds that a leaving node waits, even if it may hand nothing off, to learn whether all
+    /// nodes are stopping; in that case it keeps its arcs.
+    public var lingerMilliseconds = 0
     /// Milliseconds that a leaving node gets, after its hand-offs, to leave the routing table
     /// and the Raft configuration.
     public var leaveMilliseconds = 8_000

@@ -59,7 +59,8 @@ public enum CacheNodeMain {
         if configuration.beginsEmpty, inheritance?.isOutage ?? true { memory?.forgetItems() }
         let clock = memory?.clock ?? NodeClock()
         var start: ClusterStart?
-        if let told = configuration.cluster, let sockets, let client = listeners.first {
+        if var told = configuration.cluster, let sockets, let client = listeners.first {
+            told.keepsItems = configuration.keepsItemsAfterStop
             start = try ClusterStart(
                 told, client: client, sockets: sockets,
                 pages: { pages?.address(advertised: $0) }, clock, loops: configuration.threads,

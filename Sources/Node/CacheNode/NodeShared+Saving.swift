@@ -114,6 +114,11 @@ extension NodeConfiguration {
     /// Extra seconds for the shutdown steps that have no timeout, such as the last disk sync.
     private static let stopMarginSeconds = 10
 
+    /// True if a file holds the items after a stop, which frees the memory that systemd holds.
+    var keepsItemsAfterStop: Bool {
+        saveFile != nil || memoryFile != nil && memoryFile != ServiceManager.name
+    }
+
     /// The maximum seconds that shutdown takes after the event loops have ended.
     fileprivate var preservingSeconds: Int {
         let loading = memoryFile != nil || saveFile != nil ? saveSeconds : 0

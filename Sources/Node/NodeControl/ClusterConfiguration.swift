@@ -39,6 +39,8 @@ public struct ClusterConfiguration: Equatable, Sendable {
     public var drainSeconds = 10
     /// True if `--drain-timeout` was given, so that no service manager extends it.
     public var hasDrainTimeout = false
+    /// True if the items are in a file after a stop.
+    package var keepsItems = false
 
     /// The authentication method of encrypted links; nil if links are plaintext.
     public var linkProof: PeerTLSSettings.Proof? {

@@ -110,6 +110,7 @@ package final class ClusterStart {
         settings.release.oldestVersion = PeerVersions.oldest
         settings.release.backupsVersion = PeerVersions.backups
         settings.drainMilliseconds = told.drainMilliseconds
+        if told.keepsItems && told.dataDirectory != nil { settings.lingerMilliseconds = 1_000 }
         var effects: [ControlPlaneInstance.Effect] = []
         do throws(ControlPlaneError) {
             instance = try ControlPlaneInstance(

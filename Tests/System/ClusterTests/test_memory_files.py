@@ -97,6 +97,22 @@ def test_all_items_are_there_when_all_nodes_were_away(option: str, folder: str |
             await_items(node, left)
 
 
+@pytest.mark.parametrize("is_paused", [False, True])
+def test_nodes_that_may_not_hand_off_save_their_items_when_all_stop(is_paused: bool) -> None:
+    class Hasty(LastingCluster):
+        def launch(self, number: int, flags: list[str]) -> Node:
+            return super().launch(number, flags if is_paused else [*flags, "--drain-timeout", "0"])
+
+    with Hasty("--save-to", None) as cluster:
+        left = fill(cluster)
+        if is_paused:
+            for node in cluster.nodes:
+                node.verb("rebalance pause")
+        cluster.restart_all(signal.SIGTERM)
+        for node in cluster.nodes:
+            await_items(node, left)
+
+
 def test_saved_items_and_flushes_survive_a_change_of_threads() -> None:
     class Rethreaded(LastingCluster):
         def launch(self, number: int, flags: list[str]) -> Node:

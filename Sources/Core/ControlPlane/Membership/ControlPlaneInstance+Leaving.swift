@@ -16,6 +16,7 @@ extension ControlPlaneInstance {
         let time = settings.drainMilliseconds
         leaving = Leaving(
             limit: now.advanced(by: .milliseconds(time.upperBound)),
+            lingersUntil: now.advanced(by: .milliseconds(settings.lingerMilliseconds)),
             deadline: now.advanced(by: .milliseconds(time.lowerBound)), tryAt: now)
         continueLeaving(at: now, &effects)
     }
@@ -39,8 +40,9 @@ extension ControlPlaneInstance {
             self.leaving?.deadline = min(end, leaving.limit)
         }
         guard let leaving else { return }
-        guard let topology = state.topology, settings.movesItems, !state.operatorOverrides.isPaused,
-            now < leaving.deadline,
+        let mayHandOff = !state.operatorOverrides.isPaused && now < leaving.deadline
+        guard let topology = state.topology, settings.movesItems,
+            mayHandOff || now < leaving.lingersUntil,
             // The final updates may still be in flight until this node's hand-off has ended.
             topology.owns(id) || topology.handOffs.contains(where: { $0.source == id }),
             topology.members.contains(where: { $0.id != id && $0.weight > 0 })
