@@ -148,6 +148,9 @@ extension ControlPlaneInstance {
         guard leaving == nil || !topology.members.contains(where: { $0.id == id }) else {
             return nil
         }
+        // Only a node with the latest table gets a lease, so a crowd of near nodes must let the
+        // owners keep up.
+        let admitsNew = !ofNear || !isOwnersLeaseEnding(topology, at: now)
         for known in [swim.myself] + swim.members where known.status == .alive {
             guard known.metadata.isNear == ofNear, var member = Member(known) else { continue }
             member.weight = weight(of: member, topology)
@@ -168,6 +171,8 @@ extension ControlPlaneInstance {
                 {
                     continue
                 }
+            } else if !admitsNew {
+                continue
             }
             // These checks take longest, so they follow those that skip the unchanged members.
             guard mayArrive(known, at: now), !waitsForVote(known, topology, at: now) else {
@@ -179,6 +184,15 @@ extension ControlPlaneInstance {
             return settings.movesItems && !isFounder ? .admit(member) : .join(member)
         }
         return nil
+    }
+
+    /// Returns true if a regular member's lease has less than half of its time left.
+    private func isOwnersLeaseEnding(_ topology: Topology, at now: Instant) -> Bool {
+        let soon = now.advanced(by: .milliseconds(settings.leaseMilliseconds / 2))
+        return topology.members.contains { member in
+            guard !member.isNear, let end = leaderState?.entry(member.id)?.end else { return false }
+            return now < end && end < soon
+        }
     }
 
     /// Returns the boot ID of the process from which a member inherited its items, or 0.

@@ -331,6 +331,10 @@ extension ControlPlaneInstance {
         case .join(let member), .admit(let member):
             forgotten.removeAll { $0 == member.id }
             leaderState?.welcome(member.id, bootID: member.bootID, at: now)
+            guard leaderState != nil else { return }
+            let members = Set(
+                raft.configuration.members + (state.topology?.members ?? []).map(\.id))
+            leaderState?.forgetDeparted(at: now, isMember: members.contains)
         default: break
         }
     }

@@ -1,5 +1,6 @@
 // The leader's record of serve leases, including any that an earlier leader may have granted.
 
+import Algorithms
 import Placement
 import Primitives
 
@@ -115,7 +116,8 @@ struct LeaderState: Sendable {
     }
 
     private func position(_ id: NodeID) -> Int? {
-        entries.firstIndex { $0.id == id }
+        let position = entries.partitioningIndex { $0.id >= id }
+        return position < entries.count && entries[position].id == id ? position : nil
     }
 
     /// Records the contents of a node's lease request.
@@ -166,7 +168,7 @@ struct LeaderState: Sendable {
                 entries[position].restampedEpoch, request.restampedEpoch)
             return
         }
-        let next = entries.firstIndex { $0.id > id } ?? entries.count
+        let next = entries.partitioningIndex { $0.id > id }
         // The node may still hold a lease from an earlier leader.
         let counts = isNamed || now >= earlierLeasesEnd
         let entry = Entry(
@@ -244,6 +246,16 @@ struct LeaderState: Sendable {
         arrivals.append((id, now))
     }
 
+    /// The time for which the leader remembers a node that is neither a member nor heard from.
+    private static let memory: Duration = .seconds(60)
+
+    /// Forgets the nodes that have been gone for long, so that changing names cannot fill the lists.
+    mutating func forgetDeparted(at now: Instant, isMember: (NodeID) -> Bool) {
+        let limit = now.advanced(by: .zero - Self.memory)
+        entries.removeAll { max($0.end, $0.lastHeard) < limit && !isMember($0.id) }
+        arrivals.removeAll { $0.at < limit && !isMember($0.id) }
+    }
+
     /// Returns the time at which a member was last granted a lease, or could first have asked this
     /// leader for one.
     func leaseless(since id: NodeID) -> Instant {
@@ -271,7 +283,8 @@ struct LeaderState: Sendable {
 
     /// Returns the latest prefix flush whose items all members have removed, at most `newest`.
     func sweptFlush(_ newest: UInt64, of topology: Topology) -> UInt64 {
-        topology.members.reduce(newest) { swept, member in
+        guard newest > 0 else { return 0 }
+        return topology.members.reduce(newest) { swept, member in
             guard let entry = entry(member.id), entry.bootID == member.bootID else { return 0 }
             return min(swept, entry.sweptFlush)
         }
@@ -293,9 +306,8 @@ struct LeaderState: Sendable {
         // A node that has not contacted this leader yet may serve under an older table, even if it
         // is no longer a member.
         guard now >= earlierLeasesEnd else { return 0 }
-        let oldest = entries.filter { now < $0.end }.map(progress).min() ?? newest
         // Cap the result, because a follower may have applied more of the log than the leader,
         // which still grants leases for its own older routing table.
-        return min(oldest, newest)
+        return entries.reduce(newest) { now < $1.end ? min($0, progress($1)) : $0 }
     }
 }

@@ -30,6 +30,9 @@ extension RaftInstance {
         /// All members, voters first.
         public var members: [NodeID] { voters + learners }
 
+        /// True if no member can be added, because no server would read a longer list.
+        public var isFull: Bool { voters.count + learners.count >= WireLimits.members }
+
         /// The number of voters that make a majority.
         public var quorum: Int { voters.count / 2 + 1 }
 
@@ -44,7 +47,8 @@ extension RaftInstance {
             return descending.isEmpty ? nil : descending[quorum - 1]
         }
 
-        /// Returns the configuration after `change`; nil if it changes nothing or leaves no voter.
+        /// Returns the configuration after `change`; nil if it changes nothing, leaves no voter or
+        /// adds a member too many.
         public func applying(_ change: MembershipChange) -> Configuration? {
             let node = change.node
             let isVoter = voters.contains(node)
@@ -53,7 +57,7 @@ extension RaftInstance {
             let otherLearners = learners.filter { $0 != node }
             switch change {
             case .addLearner:
-                guard !isVoter, !isLearner else { return nil }
+                guard !isVoter, !isLearner, !isFull else { return nil }
                 return Configuration(voters: voters, learners: learners + [node])
             case .promote:
                 guard isLearner else { return nil }

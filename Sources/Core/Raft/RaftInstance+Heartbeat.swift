@@ -58,7 +58,7 @@ extension RaftInstance {
         if peer.match < log.lastIndex || agreed < peer.match {
             sendAppend(toPeerAt: position, evenEmpty: true, at: now, &effects)
         }
-        confirmReads(at: now, &effects)
+        if configuration.voters.contains(sender) { confirmReads(at: now, &effects) }
     }
 
     /// The newest heartbeat round that a majority has answered.

@@ -65,7 +65,7 @@ extension RaftInstance {
     /// start an election.
     mutating func leaveIfRemoved(at now: Instant, _ effects: inout [Effect]) {
         guard leadership != nil, log.configurationIndex <= commitIndex else { return }
-        let members = configuration.members
+        let members = Set(configuration.members)
         leadership?.peers.removeAll { !members.contains($0.id) }
         guard !configuration.voters.contains(id) else { return }
         if let heir = bestVoter { send(.timeoutNow, to: heir, &effects) }

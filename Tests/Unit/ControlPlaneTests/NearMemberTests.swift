@@ -55,6 +55,18 @@ import Testing
         }
     }
 
+    @Test func aCrowdOfNearNodesLetsSlowOwnersKeepTheirLeases() throws {
+        var (cluster, _) = try formed(["a", "b"], near: 0)
+        cluster.installMilliseconds = 200
+        for number in 0..<16 {
+            try cluster.start("web\(number)", seed, weight: 0, hasDisk: false, isNear: true)
+            cluster.run(milliseconds: 150)
+        }
+        cluster.run(milliseconds: 1_000)
+        #expect(cluster.members("a").count == 18)
+        #expect(["a", "b"].allSatisfy { !cluster[$0].events.contains(.leaseHeld(false)) })
+    }
+
     @Test func nearNodesDoNotRaiseTheNumberOfVoters() throws {
         let (cluster, _) = try formed(["a", "b", "c", "d", "e"], near: 2)
         #expect(cluster["a"].instance.raft.configuration.voters.count == 3)

@@ -91,6 +91,22 @@ import Testing
         #expect(leaderState.entry(Self.a)?.installedEpoch == 9)
     }
 
+    @Test func theLeaderForgetsOnlyNodesThatAreLongGone() {
+        let start = Instant(nanoseconds: 0)
+        var leaderState = LeaderState(at: start, earlierLeases: .zero)
+        let request = LeaseRequest(
+            clock: 0, bootID: 1, installedEpoch: 4, settledEpoch: 0, mayVote: false)
+        let (gone, member, recent) = (NodeID(1), NodeID(2), NodeID(3))
+        for (id, seconds) in [(gone, 0), (member, 0), (recent, 30)] {
+            let now = start.advanced(by: .seconds(seconds))
+            leaderState.note(request, from: id, isNamed: true, at: now)
+            leaderState.welcome(id, bootID: 1, at: now)
+        }
+        leaderState.forgetDeparted(at: start.advanced(by: .seconds(61))) { $0 == member }
+        #expect(leaderState.entries.map(\.id) == [member, recent])
+        #expect(leaderState.arrivals.map(\.id) == [member, recent])
+    }
+
     @Test("a vote is not counted on by old news, which a slow network brings all at once")
     func aVoteIsNotCountedOnByOldNews() {
         var now = Instant(nanoseconds: 0)

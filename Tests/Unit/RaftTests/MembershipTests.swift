@@ -49,6 +49,15 @@ import Testing
         return (cluster, leader, learners)
     }
 
+    @Test func theListOfMembersStaysReadable() throws {
+        let ids = (1...UInt64(WireLimits.members)).map { NodeID($0) }
+        let almost = RaftInstance.Configuration(
+            voters: Array(ids[..<3]), learners: Array(ids[4...]))
+        let full = try #require(almost.applying(.addLearner(ids[3])))
+        #expect(full.applying(.addLearner(NodeID(5_000))) == nil)
+        #expect(full.applying(.demote(ids[0]))?.learners.count == WireLimits.members - 2)
+    }
+
     @Test func readsSendLearnersNothingAndDoNotDelayTheirHeartbeats() throws {
         var (cluster, leader, learners) = try oneVoterAndTwoLearners()
         let before = cluster.messageCount

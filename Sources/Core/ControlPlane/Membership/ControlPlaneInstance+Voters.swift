@@ -167,8 +167,11 @@ extension ControlPlaneInstance {
     }
 
     private func newLearner(_ present: RaftInstance.Configuration) -> NodeID? {
+        // While the list is full, dead members must be removed first.
+        guard !present.isFull else { return nil }
+        let members = Set(present.members)
         let new = swim.members.filter {
-            $0.status == .alive && !present.members.contains($0.id) && !hasDeparted($0.id)
+            $0.status == .alive && !members.contains($0.id) && !hasDeparted($0.id)
         }
         return (new.first { !$0.metadata.isNear } ?? new.first)?.id
     }
