@@ -25,8 +25,6 @@ public struct HandOffSource: Sendable {
     /// The number of buckets scanned per call while the shard is locked, about 500 items.
     private static let bucketsPerStep = 96
     /// The minimum read frequency and the maximum number of the hot items, which are sent first.
-    ///
-    /// Sending them first ensures that they arrive even if the hand-off times out.
     private static let (hotFrequency, hotLimit) = (6, 1 << 16)
     /// The number of buckets scanned per call when looking for hot items.
     ///
