@@ -112,8 +112,10 @@ extension WholeCluster {
         countKept(operation.key, before, after, process)
         try judgeFence(operation, before, after, execution.reply, on: node, process)
         try ledger.executed(operation, before, after, at: world.now)
-        // A delete also removes a received item that the table hides, unseen by the ledger.
-        if operation.deletes || operation.isOwed, before == nil {
+        // A delete also removes a received item that the table hides, unseen by the ledger. So does
+        // any command that may change an item, if its address hides that item.
+        let mayRemoveHidden = !operation.isPlainRead && pool.forgettingEpoch > 0
+        if operation.deletes || operation.isOwed || mayRemoveHidden, before == nil {
             process.arrival?.received[operation.key] = nil
         }
         noteBackup(of: operation, execution, loop)
