@@ -36,7 +36,7 @@ struct Reopening {
     /// The starting value of `sequence`; segments sealed by this process get higher numbers.
     static let firstSequence: UInt64 = 1 << 50
 
-    /// The shard's bytes for each bit of `changed`; a larger shard loads longer, so more keys change.
+    /// The shard's bytes for each bit of `changed`; more keys change while a large shard loads.
     private static let bytesPerBit = 128
     private static let bitLimit = 1 << 28
 
@@ -157,8 +157,10 @@ extension Store {
         nextSequence = Reopening.firstSequence
         for slot in remains.slots { counts.slots += Int(info(slot).pointee.runCount) }
         let ranked = remains.slots.map { (slot: $0, heat: heat(of: $0)) }
+        let hasItems = !remains.slots.isEmpty || remains.awaitsMore
         reopening = Reopening(
-            ranked.sorted { $0.heat < $1.heat }.map(\.slot), shareBytes: configuration.shareBytes)
+            ranked.sorted { $0.heat < $1.heat }.map(\.slot),
+            shareBytes: hasItems ? configuration.shareBytes : 0)
         reopening?.awaitsMore = remains.awaitsMore
         reopening?.bound = latestVersion
         if flushes == nil {
