@@ -143,8 +143,10 @@ public struct InvalidationRounds: Sendable {
     /// The number of keys tracked.
     public var count: Int { keys.count }
 
-    /// The most keys of near nodes that ``contains(where:)`` examines, in about a millisecond.
-    static let searchLimit = 4_096
+    /// The most keys of near nodes that ``contains(where:)`` examines, in about 10 ms.
+    ///
+    /// A lower limit would more often cost near nodes all their copies for an unrelated flush.
+    static let searchLimit = 32_768
 
     /// Returns true if another node may have a copy of a key that matches `isMeant`.
     ///

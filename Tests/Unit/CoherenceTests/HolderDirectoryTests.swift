@@ -103,7 +103,7 @@ struct NearOwner {
 
     @Test("a prefix flush searches only a small directory")
     func searchIsBounded() {
-        var owner = NearOwner(byteLimit: 1 << 20)
+        var owner = NearOwner(byteLimit: 4 << 20)
         var examined = 0
         func search() -> Bool {
             examined = 0
