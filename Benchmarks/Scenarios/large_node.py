@@ -33,6 +33,7 @@ from common.targets import Verdict, at_least, at_most, conclude  # noqa: E402
 #: The memory that an item with a value of 100 bytes takes, with its share of the index.
 SMALL_BYTES = 145
 SERVER_CPUS, CLIENT_CPUS = {0}, {1}
+IDLE_SECONDS = 8
 #: Python has no name for this socket option.
 SO_TIMESTAMPNS = 35
 Result = tuple[str, list[Verdict]]
@@ -226,7 +227,35 @@ def starting(options: argparse.Namespace) -> Result:
     return text, [at_most(f"seconds until {options.nodes} empty nodes are balanced", seconds, 10)]
 
 
-PLAYS = {"restart": restarting, "pauses": pausing, "stop": stopping, "start": starting}
+def crowding(options: argparse.Namespace) -> Result:
+    count = options.near_nodes
+    with Cluster([1]) as cluster, ThreadPoolExecutor(10) as pool:
+        cluster.weights += [0] * count
+        start, owner = time.monotonic(), cluster.nodes[0]
+        flags = ["-t", "1", "-m", "16", "--weight", "0", "--near-memory", "8", "--http-listen", "off"]
+        flags += ["--peer-listen", "127.0.0.1:0", "--join", owner.peer]
+
+        def join(number: int) -> Node:
+            node = Node(*flags, "--node-name", f"near{number}")
+            wait_until(lambda: f"near{number} joins" in owner.log(), "it has joined", 300)
+            return node
+
+        cluster.nodes += pool.map(join, range(count))
+        seconds, lapses = time.monotonic() - start, owner.log().count("no leader has renewed")
+        time.sleep(IDLE_SECONDS)
+        before = [cpu_seconds(node.process.pid) for node in cluster.nodes]
+        time.sleep(IDLE_SECONDS)
+        busy = [cpu_seconds(node.process.pid) - first for node, first in zip(cluster.nodes, before, strict=True)]
+        members = sum(member["in_ring"] for member in owner.verb("members")["members"])
+        for node in cluster.nodes[1:]:
+            node.kill()
+    own, near = busy[0] / IDLE_SECONDS, sum(busy[1:]) / count / IDLE_SECONDS
+    text = f"""**Near nodes.** {count} near nodes join one owner, ten at a time, which takes {seconds:.0f} s. When idle,
+        the owner then uses {own:.1%} of a core, and a near node {near:.1%}."""
+    return text, [at_least("members afterwards", members, count + 1), at_most("leases that the owner lost", lapses, 0)]
+
+
+PLAYS = {"restart": restarting, "pauses": pausing, "stop": stopping, "start": starting, "near": crowding}
 
 
 def main() -> None:
@@ -235,6 +264,7 @@ def main() -> None:
     parser.add_argument("--restart-gigabytes", type=float, default=8, help="the items of the node that restarts")
     parser.add_argument("--items", type=int, default=30_000_000, help="the small items of the other large nodes")
     parser.add_argument("--nodes", type=int, default=30, help="the size of the cluster that starts")
+    parser.add_argument("--near-nodes", type=int, default=100, help="the near nodes that join one owner")
     options = parser.parse_args()
     blocks, verdicts = [], []
     for name in options.plays:
