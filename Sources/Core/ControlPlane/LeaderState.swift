@@ -249,7 +249,7 @@ struct LeaderState: Sendable {
     /// The time for which the leader remembers a node that is neither a member nor heard from.
     private static let memory: Duration = .seconds(60)
 
-    /// Forgets the nodes that have been gone for long, so that changing names cannot fill the lists.
+    /// Forgets the nodes that are long gone, so that changing names cannot fill the lists.
     mutating func forgetDeparted(at now: Instant, isMember: (NodeID) -> Bool) {
         let limit = now.advanced(by: .zero - Self.memory)
         entries.removeAll { max($0.end, $0.lastHeard) < limit && !isMember($0.id) }

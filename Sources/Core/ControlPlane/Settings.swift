@@ -79,16 +79,8 @@ public struct ControlPlaneSettings: Equatable, Sendable {
     public var release = Release()
     /// The timeout of a client's or operator's request, in milliseconds.
     public var requestMilliseconds = 5_000
-    /// Milliseconds that a leaving node gets to hand off its items; 0 leaves without hand-offs.
-    ///
-    /// The lower bound starts again while hand-offs are running, until the upper one has passed.
-    public var drainMilliseconds = 10_000...10_000
-    /// Milliseconds that a leaving node waits, even if it may hand nothing off, to learn whether all
-    /// nodes are stopping; in that case it keeps its arcs.
-    public var lingerMilliseconds = 0
-    /// Milliseconds that a leaving node gets, after its hand-offs, to leave the routing table
-    /// and the Raft configuration.
-    public var leaveMilliseconds = 8_000
+    /// The times of a graceful stop.
+    public var stop = StopTimes()
     /// The maximum number of requests in flight; more are refused.
     public var requestLimit = 256
     /// The maximum number of lock requests in flight per node, including waiting clients.
@@ -125,4 +117,18 @@ public struct Release: Equatable, Sendable {
     public var oldestVersion: UInt16 = 1
     /// The protocol version that a node must support while the cluster has backups.
     public var backupsVersion: UInt16 = 1
+}
+
+/// The times that a node gets for the steps of a graceful stop.
+public struct StopTimes: Equatable, Sendable {
+    /// Milliseconds to hand off its items; 0 leaves without hand-offs.
+    ///
+    /// The lower bound starts again while hand-offs are running, until the upper one has passed.
+    public var drainMilliseconds = 10_000...10_000
+    /// Milliseconds that it drains in any case, to learn whether all nodes are stopping.
+    ///
+    /// If they are, it keeps its arcs.
+    public var lingerMilliseconds = 0
+    /// Milliseconds, after its hand-offs, to leave the routing table and the Raft configuration.
+    public var leaveMilliseconds = 8_000
 }

@@ -109,8 +109,8 @@ package final class ClusterStart {
         settings.release.number = ReleaseText.number(of: KilnVersion.current)
         settings.release.oldestVersion = PeerVersions.oldest
         settings.release.backupsVersion = PeerVersions.backups
-        settings.drainMilliseconds = told.drainMilliseconds
-        if told.keepsItems && told.dataDirectory != nil { settings.lingerMilliseconds = 1_000 }
+        settings.stop.drainMilliseconds = told.drainMilliseconds
+        if told.keepsItems && told.dataDirectory != nil { settings.stop.lingerMilliseconds = 1_000 }
         var effects: [ControlPlaneInstance.Effect] = []
         do throws(ControlPlaneError) {
             instance = try ControlPlaneInstance(

@@ -50,7 +50,7 @@ import Testing
     @Test func theFoundingEndsOnceAllExpectedNodesWereIn() throws {
         var cluster = TestNodes()
         cluster.settings.movesItems = true
-        cluster.settings.drainMilliseconds = 0...0
+        cluster.settings.stop.drainMilliseconds = 0...0
         for name in names.prefix(3) { try cluster.start(name, expectThree) }
         cluster.run(milliseconds: 3_000)
         cluster.step(.leave, on: names[1])

@@ -13,10 +13,10 @@ extension ControlPlaneInstance {
 
     mutating func leave(at now: Instant, _ effects: inout [Effect]) {
         guard leaving == nil else { return }
-        let time = settings.drainMilliseconds
+        let time = settings.stop.drainMilliseconds
         leaving = Leaving(
             limit: now.advanced(by: .milliseconds(time.upperBound)),
-            lingersUntil: now.advanced(by: .milliseconds(settings.lingerMilliseconds)),
+            lingersUntil: now.advanced(by: .milliseconds(settings.stop.lingerMilliseconds)),
             deadline: now.advanced(by: .milliseconds(time.lowerBound)), tryAt: now)
         continueLeaving(at: now, &effects)
     }
@@ -36,7 +36,7 @@ extension ControlPlaneInstance {
     private mutating func leaveItems(at now: Instant, _ effects: inout [Effect]) {
         // Without a lease, the table may be outdated.
         if let leaving, state.topology?.handOffs.isEmpty == false, now < lease.end {
-            let end = now.advanced(by: .milliseconds(settings.drainMilliseconds.lowerBound))
+            let end = now.advanced(by: .milliseconds(settings.stop.drainMilliseconds.lowerBound))
             self.leaving?.deadline = min(end, leaving.limit)
         }
         guard let leaving else { return }
@@ -49,7 +49,8 @@ extension ControlPlaneInstance {
         else {
             self.leaving = Leaving(
                 step: .table,
-                deadline: now.advanced(by: .milliseconds(settings.leaveMilliseconds)), tryAt: now)
+                deadline: now.advanced(by: .milliseconds(settings.stop.leaveMilliseconds)),
+                tryAt: now)
             return leaveTable(at: now, &effects)
         }
         // The whole cluster is shutting down, so no node can take the items. Leave the table and
