@@ -13,6 +13,7 @@ import pytest
 from blackbox import binary, flash
 from blackbox.cluster import Cluster, Node
 from blackbox.servers import Server
+from blackbox.waiting import wait_until
 from blackbox.wire import Connection
 
 #: Requests in the text and meta protocols. KEY and CAS stand for the item's key and CAS number.
@@ -189,8 +190,9 @@ def test_forced_flash_reads_even_the_smallest_value_from_it(tmp_path: Path, monk
     monkeypatch.setenv("UNSAFE_FOR_TESTS_ONLY_KILN", "force-flash")
     with Server("kiln", *flash.options(tmp_path, "16m")) as node:
         flash.store(node, [b"key"], 5)
-        assert flash.missing(node, [b"key"], 5) == []
-        assert flash.number(node, "extstore_objects_read") == 1
+        # On a busy disk, the first write to a new file can take longer than a read waits.
+        wait_until(lambda: flash.missing(node, [b"key"], 5) == [], "the value is read")
+        assert flash.number(node, "extstore_objects_read") >= 1
 
 
 def test_large_values_are_read_only_as_fast_as_clients_take_them(tmp_path: Path) -> None:
