@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """A large node's restart in place, its longest pauses and its stop, and the start of a large cluster.
 
-It needs about 12 GiB of memory.
+It needs about 12 GiB of memory, and root for the near nodes.
 """
 
 import argparse
@@ -232,6 +232,9 @@ def crowding(options: argparse.Namespace) -> Result:
     with Cluster([1]) as cluster, ThreadPoolExecutor(10) as pool:
         cluster.weights += [0] * count
         start, owner = time.monotonic(), cluster.nodes[0]
+        # A real owner does not compete with the near nodes for its cores.
+        for thread in Path(f"/proc/{owner.process.pid}/task").iterdir():
+            os.setpriority(os.PRIO_PROCESS, int(thread.name), -15)
         flags = ["-t", "1", "-m", "16", "--weight", "0", "--near-memory", "8", "--http-listen", "off"]
         flags += ["--peer-listen", "127.0.0.1:0", "--join", owner.peer]
 
@@ -250,8 +253,8 @@ def crowding(options: argparse.Namespace) -> Result:
         for node in cluster.nodes[1:]:
             node.kill()
     own, near = busy[0] / IDLE_SECONDS, sum(busy[1:]) / count / IDLE_SECONDS
-    text = f"""**Near nodes.** {count} near nodes join one owner, ten at a time, which takes {seconds:.0f} s. When idle,
-        the owner then uses {own:.1%} of a core, and a near node {near:.1%}."""
+    text = f"""**Near nodes.** {count} near nodes join one owner, ten at a time, which takes {seconds:.0f} s. The
+        owner has a higher priority for the shared cores. When idle, it then uses {own:.1%} of a core, and a near node {near:.1%}."""
     return text, [at_least("members afterwards", members, count + 1), at_most("leases that the owner lost", lapses, 0)]
 
 
