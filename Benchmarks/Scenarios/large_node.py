@@ -254,7 +254,8 @@ def crowding(options: argparse.Namespace) -> Result:
             node.kill()
     own, near = busy[0] / IDLE_SECONDS, sum(busy[1:]) / count / IDLE_SECONDS
     text = f"""**Near nodes.** {count} near nodes join one owner, ten at a time, which takes {seconds:.0f} s. The
-        owner has a higher priority for the shared cores. When idle, it then uses {own:.1%} of a core, and a near node {near:.1%}."""
+        owner has a higher priority for the shared cores. When idle, it then uses {own:.1%} of a core,
+        and a near node {near:.1%}."""
     return text, [at_least("members afterwards", members, count + 1), at_most("leases that the owner lost", lapses, 0)]
 
 
