@@ -8,7 +8,7 @@ enum TypeSizes {
         "CacheNode.NodeConfiguration": 47,
         "CacheNode.NodeShared": 35,
         "ControlPlane.ControlPlaneInstance": 49,
-        "ControlPlane.ControlPlaneSettings": 31,
+        "ControlPlane.ControlPlaneSettings": 30,
         "DataPlane.HandOffSource": 24,
         "DataPlane.ShardCounters": 21,
         "DataPlane.ShardInstance": 22,
