@@ -192,7 +192,9 @@ def test_forced_flash_reads_even_the_smallest_value_from_it(tmp_path: Path, monk
         flash.store(node, [b"key"], 5)
         # On a busy disk, the first write to a new file can take longer than a read waits.
         wait_until(lambda: flash.missing(node, [b"key"], 5) == [], "the value is read")
-        assert flash.number(node, "extstore_objects_read") >= 1
+        before = flash.number(node, "extstore_objects_read")
+        assert flash.missing(node, [b"key"], 5) == []
+        assert flash.number(node, "extstore_objects_read") == before + 1
 
 
 def test_large_values_are_read_only_as_fast_as_clients_take_them(tmp_path: Path) -> None:
