@@ -148,8 +148,8 @@ extension ControlPlaneInstance {
         guard leaving == nil || !topology.members.contains(where: { $0.id == id }) else {
             return nil
         }
-        // Only a node with the latest table gets a lease, so a crowd of near nodes must let the
-        // owners keep up.
+        // Only a node with the latest table gets a lease, so new near nodes wait while an
+        // owner is late in renewing its lease.
         let admitsNew = !ofNear || !isOwnersLeaseEnding(topology, at: now)
         for known in [swim.myself] + swim.members where known.status == .alive {
             guard known.metadata.isNear == ofNear, var member = Member(known) else { continue }

@@ -125,7 +125,7 @@ public struct StopTimes: Equatable, Sendable {
     ///
     /// The lower bound starts again while hand-offs are running, until the upper one has passed.
     public var drainMilliseconds = 10_000...10_000
-    /// Milliseconds that it drains in any case, to learn whether all nodes are stopping.
+    /// Milliseconds for which the node drains in any case, to learn whether all nodes are stopping.
     ///
     /// If they are, it keeps its arcs.
     public var lingerMilliseconds = 0

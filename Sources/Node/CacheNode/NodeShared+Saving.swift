@@ -114,7 +114,7 @@ extension NodeConfiguration {
     /// Extra seconds for the shutdown steps that have no timeout, such as the last disk sync.
     private static let stopMarginSeconds = 10
 
-    /// True if a file holds the items after a stop, which frees the memory that systemd holds.
+    /// True if a file holds the items after a stop; systemd frees its own memory file then.
     var keepsItemsAfterStop: Bool {
         saveFile != nil || memoryFile != nil && memoryFile != ServiceManager.name
     }
