@@ -34,6 +34,12 @@ struct ClusterExecution {
             return shard.expiry(of: key, at: clocks.instant).map { $0 < expiry } ?? false
         }
 
+        /// Returns true if the command did not see the stored value, which is gone now.
+        func hasRemovedHidden(in shard: inout ShardInstance) -> Bool {
+            before == nil && beneath != nil
+                && shard.peek(key, at: Moment(clocks, notBefore: .lowest)) == nil
+        }
+
         /// Returns the value that the command has left.
         func after(in shard: inout ShardInstance) -> StoredValue? {
             // A shard in an old epoch may mint a version below the new table's bound, losing the
@@ -49,6 +55,8 @@ struct ClusterExecution {
     let before, after: StoredValue?
     /// True if the command made the key's item expire earlier.
     let isShortened: Bool
+    /// True if the command removed an item that it did not see.
+    let hasRemovedHidden: Bool
     /// The item's expiry before the command.
     let expiry: Expiry?
     /// The shard's backup when the command ran, which may be before the end of its turn.
@@ -58,6 +66,7 @@ struct ClusterExecution {
         (self.ticket, self.reply, backupID) = (ticket, reply, shard.backups.source.id)
         (before, after) = (start.before, start.after(in: &shard))
         (isShortened, expiry) = (start.isShortened(in: &shard), start.expiry)
+        hasRemovedHidden = start.hasRemovedHidden(in: &shard)
     }
 }
 
@@ -114,8 +123,9 @@ extension WholeCluster {
         try ledger.executed(operation, before, after, at: world.now)
         // A delete also removes a received item that the table hides, unseen by the ledger. So does
         // any command that may change an item, if its address hides that item.
-        let mayRemoveHidden = !operation.isPlainRead && pool.forgettingEpoch > 0
-        if operation.deletes || operation.isOwed || mayRemoveHidden, before == nil {
+        let removesHidden =
+            execution.hasRemovedHidden && !operation.isPlainRead && pool.forgettingEpoch > 0
+        if operation.deletes || operation.isOwed || removesHidden, before == nil {
             process.arrival?.received[operation.key] = nil
         }
         noteBackup(of: operation, execution, loop)
