@@ -116,24 +116,10 @@ public struct ProtobufReader: Sendable {
         ProtobufReader(source, try delimited(field, limit: limit))
     }
 
-    /// Reads a repeated varint field, packed or not, and appends its elements to `values`.
+    /// Reads a repeated `fixed64` field, packed or not, and appends its elements to `values`.
     ///
     /// - Throws: ``ProtobufError/beyondLimit(field:count:limit:offset:)`` if there would be more
     ///   than `limit` elements.
-    public mutating func varints(
-        _ field: ProtobufField, into values: inout [UInt64], limit: Int
-    ) throws(ProtobufError) {
-        guard field.wireType == .lengthDelimited else {
-            let value = try varint(field)
-            return try append(value, to: &values, field, limit: limit)
-        }
-        var list = try message(field)
-        while list.offset < list.end {
-            try append(try list.readVarint(), to: &values, field, limit: limit)
-        }
-    }
-
-    /// Does the same as ``varints(_:into:limit:)`` for `fixed64` elements.
     public mutating func fixed64s(
         _ field: ProtobufField, into values: inout [UInt64], limit: Int
     ) throws(ProtobufError) {

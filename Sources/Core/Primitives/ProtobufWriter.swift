@@ -76,14 +76,6 @@ public struct ProtobufWriter: Sendable {
         bytes(Array(value.utf8), field: field)
     }
 
-    /// Writes a repeated field of unsigned numbers, packed, unless there are none.
-    public mutating func packedVarints(_ values: some Collection<UInt64>, field: Int) {
-        guard !values.isEmpty else { return }
-        message(field: field) { list in
-            for value in values { list.append(varint: value) }
-        }
-    }
-
     /// Writes a repeated field of `fixed64` numbers, packed, unless there are none.
     public mutating func packedFixed64(_ values: some Collection<UInt64>, field: Int) {
         guard !values.isEmpty else { return }

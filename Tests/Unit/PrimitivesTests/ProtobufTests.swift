@@ -10,13 +10,12 @@ private struct Sample: Equatable {
     var checksum: UInt32 = 0
     var payload: [UInt8] = []
     var name = ""
-    var list: [UInt64] = []
     var hashes: [UInt64] = []
     var children: [Sample] = []
 
     static let full = Sample(
         number: .max, isSet: true, difference: -3, hash: 0x0102_0304_0506_0708,
-        checksum: 0xDEAD_BEEF, payload: [0, 255, 7], name: "Zürich", list: [0, 1, 300, .max],
+        checksum: 0xDEAD_BEEF, payload: [0, 255, 7], name: "Zürich",
         hashes: [.max, 0], children: [Sample(number: 1), Sample(), Sample(name: "leaf")])
 
     func write(to writer: inout ProtobufWriter) {
@@ -27,7 +26,6 @@ private struct Sample: Equatable {
         writer.fixed32(checksum, field: 5)
         writer.bytes(payload, field: 6)
         writer.string(name, field: 7)
-        writer.packedVarints(list, field: 8)
         writer.packedFixed64(hashes, field: 9)
         for child in children { writer.message(field: 16) { child.write(to: &$0) } }
     }
@@ -40,7 +38,7 @@ private struct Sample: Equatable {
 
     init(
         number: UInt64 = 0, isSet: Bool = false, difference: Int64 = 0, hash: UInt64 = 0,
-        checksum: UInt32 = 0, payload: [UInt8] = [], name: String = "", list: [UInt64] = [],
+        checksum: UInt32 = 0, payload: [UInt8] = [], name: String = "",
         hashes: [UInt64] = [], children: [Sample] = []
     ) {
         self.number = number
@@ -50,7 +48,6 @@ private struct Sample: Equatable {
         self.checksum = checksum
         self.payload = payload
         self.name = name
-        self.list = list
         self.hashes = hashes
         self.children = children
     }
@@ -65,7 +62,6 @@ private struct Sample: Equatable {
             case 5: checksum = try reader.fixed32(field)
             case 6: payload = try reader.bytes(field, limit: 100)
             case 7: name = try reader.string(field, limit: 100)
-            case 8: try reader.varints(field, into: &list, limit: 4)
             case 9: try reader.fixed64s(field, into: &hashes, limit: 4)
             case 16:
                 var child = try reader.message(field)
@@ -91,9 +87,6 @@ private struct Sample: Equatable {
         var nested = ProtobufWriter()
         nested.message(field: 3) { $0.varint(150, field: 1) }
         #expect(nested.bytes == [0x1A, 0x03, 0x08, 0x96, 0x01])
-        var packed = ProtobufWriter()
-        packed.packedVarints([3, 270, 86942], field: 6)
-        #expect(packed.bytes == [0x32, 0x06, 0x03, 0x8E, 0x02, 0x9E, 0xA7, 0x05])
     }
 
     @Test(arguments: [
@@ -167,9 +160,9 @@ private struct Sample: Equatable {
     }
 
     @Test func theLastValueCountsAndListsGrow() throws {
-        let bytes = Sample(number: 1, list: [1]).bytes + Sample(number: 2, list: [2]).bytes
-        let unpacked: [UInt8] = [0x40, 3]
-        #expect(try Sample(bytes: bytes + unpacked) == Sample(number: 2, list: [1, 2, 3]))
+        let bytes = Sample(number: 1, hashes: [1]).bytes + Sample(number: 2, hashes: [2]).bytes
+        let unpacked: [UInt8] = [0x49, 3, 0, 0, 0, 0, 0, 0, 0]
+        #expect(try Sample(bytes: bytes + unpacked) == Sample(number: 2, hashes: [1, 2, 3]))
     }
 
     @Test(
@@ -186,7 +179,10 @@ private struct Sample: Equatable {
             ([0x30, 1], .wrongWireType(field: 6, found: .varint, offset: 1)),
             ([0x32, 101], .beyondLimit(field: 6, count: 101, limit: 100, offset: 2)),
             ([0x32, 99], .truncated(offset: 2)),
-            ([0x42, 5, 1, 2, 3, 4, 5], .beyondLimit(field: 8, count: 5, limit: 4, offset: 7)),
+            (
+                [0x4A, 40] + [UInt8](repeating: 1, count: 40),
+                .beyondLimit(field: 9, count: 5, limit: 4, offset: 42)
+            ),
             ([0x3A, 1, 0xFF], .invalidText(field: 7, offset: 3)),
             ([0x54], .unbalancedGroup(field: 10, offset: 1)),
             ([0x53, 0x5C], .unbalancedGroup(field: 11, offset: 2)),
