@@ -22,7 +22,7 @@ LOAD_TARGETS = {10: 1.10, 50: 1.30}
 RINGS = {"as it is": "plain", "evened out": "balanced"}
 TIMES = r"p50 (\d+) ms, p99 (\d+) ms, worst (\d+) ms"
 CRASH = rf"first suspicion {TIMES}; dead to all {TIMES}; in peace (\d+) messages and (\d+) bytes"
-MISTAKES = r"(\d+) healthy members declared dead, (\d+) times in (\d+) s, .* ([\d.]+) per member.* ring (\d+) times"
+MISTAKES = r"(\d+) healthy members declared dead, (\d+) times in (\d+) s, .* ([\d.]+) per member"
 
 #: Runs the simulator with these arguments, and returns the lines that it prints.
 Simulator = Callable[[str], list[str]]
@@ -69,12 +69,12 @@ def membership(simulate: Simulator, sizes: list[str]) -> list[str]:
         times = [" / ".join(part) for part in (found[:3], found[3:6], (with_links[2], with_links[5]))]
         crashes.append([members, seeds, *times, ", ".join(found[6:])])
         for line in faults:
-            fault, dead, verdicts, seconds, rate, changes = fields(rf"seeds, (.*): {MISTAKES}", line)
-            mistakes.append([members, fault, seconds, dead, verdicts, rate, changes if "slow" in fault else "-"])
+            fault, dead, verdicts, seconds, rate = fields(rf"seeds, (.*): {MISTAKES}", line)
+            mistakes.append([members, fault, seconds, dead, verdicts, rate])
     crash_columns = ["members", "seeds", "first suspicion: p50 / p99 / worst, ms", "dead to all: p50 / p99 / worst"]
     crash_columns += ["with closed links: first / all, worst", "messages, bytes per member and second"]
     mistake_columns = ["members", "fault", "simulated seconds", "healthy members declared dead", "false verdicts"]
-    mistake_columns += ["per member and hour", "most ring changes per slow member"]
+    mistake_columns += ["per member and hour"]
     return [
         "## SWIM: from a crash to the first suspicion, and until all members know",
         """The period is 300 ms and the suspicion timeout 1.0 to 3.0 s (twice that for 1,000 members). Each cluster

@@ -178,7 +178,7 @@ extension SWIMMeasurement {
         var summary: String {
             "\(wronged) healthy members declared dead, \(verdicts) times in"
                 + " \(milliseconds / 1_000) s, \(rate(milliseconds)) per hour,"
-                + " \(rate(memberMilliseconds)) per member and hour; \(suspicions) suspicions;"
+                + " \(rate(memberMilliseconds)) per member and hour; \(suspicions) suspicions"
         }
 
         /// Returns the false death declarations per hour, with two decimals.
