@@ -26,7 +26,7 @@ extension Store {
             if info(slot).pointee.isRun { weighRun(slot, at: now) } else { weigh(slot, at: now) }
             return true
         }
-        return sealForEviction() || dropArrival() || evictReferences(at: now)
+        return sealForEviction() || dropArrival()
     }
 
     /// Returns the next segment to evict, considering only sequence numbers below `end`.

@@ -67,7 +67,7 @@ extension Store {
 
     /// Counts a write that found no room, and returns its error.
     private mutating func refusal() -> StoreError {
-        counts.outOfMemory &+= 1
+        if !flash.isPromoting { counts.outOfMemory &+= 1 }
         return .outOfMemory
     }
 
@@ -231,6 +231,9 @@ extension Store {
         while true {
             let isPaid = before - counts.slots >= count
             if let slot = request(count, isPaid ? .inExchange : .withinLimit) { return slot }
+            // The remaining values are pinned, which is no reason to lose those on flash.
+            if flash.isPromoting { return nil }
+            if spareSlots.count <= flash.spares && evictReferences(at: now) { continue }
             // Without eviction the last spare must stay, or compaction could never run again.
             guard spareSlots.count > (configuration.evicts ? 0 : 1),
                 let spare = spareSlots.popLast()
@@ -250,14 +253,17 @@ extension Store {
 
     /// Releases at least one slot to the pool; false if nothing can be freed.
     ///
-    /// One spare segment is kept as long as possible, because eviction copies items into it.
+    /// One spare segment is kept as long as possible, because eviction copies items into it. A
+    /// store with flash keeps its spares, without which eviction would drop values.
     mutating func releaseSomething(at now: Instant) -> Bool {
         let before = counts.slots
         noteSnapshotReads(at: now)
         while spareSlots.count <= flash.spares && freeSomething(at: now) {
             if counts.slots < before { return true }
         }
-        guard let slot = spareSlots.popLast() else { return false }
+        guard flash.device == nil || spareSlots.count > flash.spares,
+            let slot = spareSlots.popLast()
+        else { return false }
         give(slot, count: configuration.geometry.segmentSlots)
         return true
     }

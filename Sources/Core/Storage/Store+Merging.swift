@@ -71,12 +71,12 @@ extension Store {
         if known.liveItems > 0 || known.pins > 0 { enqueue(slot) } else { freeSegment(slot) }
     }
 
-    /// Closes the fullest unpinned destination segment; false if there is none.
+    /// Closes the fullest unpinned destination segment of values; false if there is none.
     mutating func sealTarget() -> Bool {
         var best: Int?
         for entry in 0..<Self.targetLimit where targets[entry].slot != 0 {
             let known = info(targets[entry].slot).pointee
-            guard known.pins == 0 else { continue }
+            guard known.pins == 0, !known.holdsReferences else { continue }
             if let best, info(targets[best].slot).pointee.usedBytes >= known.usedBytes { continue }
             best = entry
         }

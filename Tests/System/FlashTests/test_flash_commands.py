@@ -214,6 +214,7 @@ def test_large_values_are_read_only_as_fast_as_clients_take_them(tmp_path: Path)
             connection.send(b"get %b\r\n" % b" ".join(keys))
         with ThreadPoolExecutor(len(connections)) as pool:
             are_whole = list(pool.map(lambda connection: flash.read_values(connection) == expected, connections))
+        assert flash.number(node, "evictions") == 0
         assert all(are_whole), node.log()
         # The replies have 360 MB in all.
         assert node.peak_resident_bytes() < before + (150 << 20)

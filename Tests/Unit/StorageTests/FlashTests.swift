@@ -80,6 +80,33 @@ struct FlashTests {
         }
     }
 
+    @Test("pinned values cost no value on flash", arguments: [0, 400 << 10])
+    func pinnedValuesDisplaceNoReferences(bufferBytes: Int) throws {
+        let (bed, keys) = (FlashBed(flashBytes: 16 << 20), 0..<2_000)
+        func value(of key: Int) -> [UInt8] { self.value(key, bytes: key % 20 == 0 ? 60_000 : 600) }
+        for key in keys { #expect(bed.set(key, value(of: key)) && bed.demote(key)) }
+        var pins: [PinnedValue] = []
+        for key in stride(from: 0, to: keys.count, by: 20) {
+            let item = try #require(bed.item(key))
+            for _ in 0..<2 { bed.store.noteRead(item, at: bed.now) }
+            let place = try #require(item.flashValue).place
+            bed.flash.reads = [FlashRead(key: FlashBed.name(key), place, loop: 0, ticket: (0, 0))]
+            bed.finishRead()
+            if let item = bed.item(key), !item.isOnFlash { pins.append(bed.store.pin(item)) }
+        }
+        #expect((8..<20).contains(pins.count), "memory is full of pinned values")
+        bed.pool.pool.withLock { $0.charge(bufferBytes) }
+        while bed.store.maintain(at: bed.now) {}
+        for pin in pins { bed.store.unpin(pin.token) }
+        while bed.store.maintain(at: bed.now) {}
+        let (evictions, refusals) = (
+            bed.store.statistics.evictions, bed.store.statistics.outOfMemory
+        )
+        #expect(evictions == 0 && refusals == 0)
+        #expect(keys.allSatisfy { bed.value($0) == value(of: $0) })
+        bed.store.checkInvariants(pool: bed.pool)
+    }
+
     @Test func aLateReadChangesNothing() throws {
         let bed = FlashBed(flashBytes: 1 << 20)
         for key in 0...2 {

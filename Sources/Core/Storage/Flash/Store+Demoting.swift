@@ -15,6 +15,8 @@ struct FlashTier {
     var promotions: UInt64 = 0
     /// The positions of the values that are being read without a reply that waits for them.
     var loading: Set<UInt64> = []
+    /// True while memory is sought for a value that may as well stay on flash.
+    var isPromoting = false
     /// The times at which scans first and last found the device stalled.
     var stall: (began: Instant, seen: Instant)?
     /// The oldest segment of references, and the offset up to which it has no live item.

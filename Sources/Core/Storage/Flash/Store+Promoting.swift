@@ -33,9 +33,12 @@ extension Store {
             shape.options.insert(.place)
         }
         // Commands have ignored an item that the log has passed, so it may have been deleted since.
-        guard let value = result.value, !flash.hasLost(old),
-            let position = try? allocate(shape.bytes, attributes.expiry, keeping: item, at: now)
-        else { return lose(item) }
+        guard let value = result.value, !flash.hasLost(old) else { return lose(item) }
+        // A reply has its value already, but a scan would wait for this one forever.
+        flash.isPromoting = result.read.ticket != nil
+        defer { flash.isPromoting = false }
+        guard let position = try? allocate(shape.bytes, attributes.expiry, keeping: item, at: now)
+        else { return flash.isPromoting ? () : lose(item) }
         let fresh = layout(at: position)
         fresh.write(shape, like: old, place, isResident: true)
         value.withUnsafeBytes { fresh.writeValue([parts.front, $0, parts.back]) }
@@ -52,7 +55,8 @@ extension Store {
     ///
     /// Most are read only once. One that the log will soon pass returns, to be written again.
     private mutating func isWorthMemory(_ item: Item, _ parts: FlashValue) -> Bool {
-        Index.frequency(item.word) > 1 || parts.count > parts.place.count
+        guard !source.isOvercommitted() else { return false }
+        return Index.frequency(item.word) > 1 || parts.count > parts.place.count
             || flash.device?.log.isRecent(parts.place) == false
     }
 
