@@ -60,6 +60,7 @@ def test_a_backup_has_the_values_that_were_on_flash_and_serves_them_from_its_own
 
 
 @pytest.mark.skipif(not can_stall(Path(tempfile.gettempdir())), reason="needs root and the blkio cgroup")
+@pytest.mark.usefixtures("disk")
 def test_a_stop_with_a_stalled_device_hands_off_the_items_in_memory() -> None:
     small = flash.names("small:", 300)
     with FlashCluster([1, 1], "--after-outage", "keep") as cluster:

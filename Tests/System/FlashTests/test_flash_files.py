@@ -2,6 +2,8 @@
 
 import json
 import os
+import tempfile
+import time
 from collections.abc import Callable
 from pathlib import Path
 
@@ -9,9 +11,10 @@ import pytest
 
 from blackbox import flash
 from blackbox.cluster import run_kiln
+from blackbox.disks import can_stall, stalled_flash
 from blackbox.servers import Server
 from blackbox.waiting import wait_until
-from pages import metrics
+from pages import api, metrics
 
 KEYS = flash.names("key:", 500)
 WARNING = "Flash is missing, failing or too slow"
@@ -138,6 +141,21 @@ def test_damage_costs_only_misses(tmp_path: Path, damage: Callable[[Path], None]
         wait_until(lambda: WARNING in findings(node), "kiln status warns")
         with node.connect() as connection:
             assert {connection.ask_line(b"add %b 0 0 1\r\nx\r\n" % key) for key in lost} == {b"STORED"}
+
+
+@pytest.mark.skipif(not can_stall(Path(tempfile.gettempdir())), reason="needs root and the blkio cgroup")
+def test_a_single_late_read_is_counted_once_and_loses_nothing(disk: Path) -> None:
+    with Server("kiln", *flash.options(disk)) as node:
+        flash.store(node, KEYS)
+        flash.evict(node)
+        with stalled_flash(node.process.pid, disk):
+            assert flash.missing(node, KEYS[:1]) == KEYS[:1]
+            # The device counts the read's time from a little later than the reply does.
+            time.sleep(0.2)
+        flash.await_log(node, "is too slow, so reads miss")
+        assert flash.number(node, "get_aborted_extstore") == flash.number(node, "get_extstore") == 1
+        assert api(node, "cluster")["flash"]["misses"] == 1
+        wait_until(lambda: flash.missing(node, KEYS) == [], "all values are read")
 
 
 def test_a_deleted_file_serves_until_the_node_stops(tmp_path: Path) -> None:

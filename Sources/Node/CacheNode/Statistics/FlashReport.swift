@@ -67,7 +67,7 @@ struct FlashReport {
     var overview: JSONLine {
         let figures: [(String, UInt64)] = [
             ("limit_bytes", counts.limitBytes), ("used_bytes", counts.usedBytes), ("items", items),
-            ("hits", counts.readValues), ("misses", counts.lostValues + counts.refusedReads),
+            ("hits", counts.readValues), ("misses", counts.lostValues),
             ("bytes_written", counts.writtenBytes),
         ]
         var json = JSONLine()

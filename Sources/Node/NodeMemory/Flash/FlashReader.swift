@@ -7,6 +7,17 @@ internal import Glibc
 internal import Primitives
 internal import Storage
 
+/// A read, and the time at which an event loop asked for it.
+struct QueuedFlashRead {
+    let request: FlashRead
+    let askedAt: Instant
+
+    /// Returns true if the read's reply has stopped waiting for it.
+    func isLate(at now: Instant) -> Bool {
+        request.ticket != nil && askedAt.advanced(by: FlashRead.timeout) <= now
+    }
+}
+
 /// The reads that the device has been given; only one thread uses this.
 struct FlashReader {
     /// The number of reads that the device gets at a time.
@@ -14,7 +25,7 @@ struct FlashReader {
 
     /// A read under way, and the whole blocks that contain its value.
     private struct Slot {
-        let request: FlashRead
+        let read: QueuedFlashRead
         let blocks: UnsafeMutableRawBufferPointer
         /// The offset of the blocks in the file, and of the value in the blocks.
         let offset, lead: Int
@@ -29,7 +40,7 @@ struct FlashReader {
     private var slots = [Slot?](repeating: nil, count: depth)
     private var free = Array(0..<depth)
     /// The reads that have ended, each with 0 or an `errno`.
-    var ended: [(result: FlashResult, code: Int32)] = []
+    var ended: [(read: QueuedFlashRead, result: FlashResult, code: Int32)] = []
 
     init(_ file: FlashFile, signal: Int32) { (self.file, self.signal) = (file, signal) }
 
@@ -41,20 +52,19 @@ struct FlashReader {
 
     /// Begins at most ``room`` reads; `copy` gets each value that may still be in memory.
     mutating func begin(
-        _ requests: [FlashRead], at now: Instant,
+        _ queued: [QueuedFlashRead], at now: Instant,
         copy: (FlashPlace, UnsafeMutableRawBufferPointer) -> Bool
     ) {
         let mask = FlashFile.blockBytes - 1
         var reads: [iocb] = []
-        for request in requests {
-            let (start, number) = (Int(request.place.position % file.capacity), free.removeLast())
+        for read in queued {
+            let place = read.request.place
+            let (start, number) = (Int(place.position % file.capacity), free.removeLast())
             let lead = start & mask
-            let blocks = FlashFile.allocateBlocks(
-                bytes: (lead + request.place.count + mask) & ~mask)
+            let blocks = FlashFile.allocateBlocks(bytes: (lead + place.count + mask) & ~mask)
             let offset = FlashFile.blockBytes + start - lead
-            slots[number] = Slot(
-                request: request, blocks: blocks, offset: offset, lead: lead, since: now)
-            if copy(request.place, UnsafeMutableRawBufferPointer(rebasing: blocks[lead...])) {
+            slots[number] = Slot(read: read, blocks: blocks, offset: offset, lead: lead, since: now)
+            if copy(place, UnsafeMutableRawBufferPointer(rebasing: blocks[lead...])) {
                 end(number, count: blocks.count)
             } else {
                 reads.append(
@@ -86,8 +96,9 @@ struct FlashReader {
     private mutating func end(_ number: Int, count: Int) {
         guard let slot = slots[number].take() else { return }
         let code = count == slot.blocks.count ? 0 : count < 0 ? Int32(-count) : ENODATA
-        let value = slot.blocks[slot.lead...].prefix(code == 0 ? slot.request.place.count : 0)
-        ended.append((FlashResult(slot.request, UnsafeRawBufferPointer(rebasing: value)), code))
+        let request = slot.read.request
+        let value = slot.blocks[slot.lead...].prefix(code == 0 ? request.place.count : 0)
+        ended.append((slot.read, FlashResult(request, .init(rebasing: value)), code))
         slot.blocks.deallocate()
         free.append(number)
     }

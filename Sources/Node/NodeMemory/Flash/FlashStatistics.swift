@@ -4,7 +4,7 @@ package struct FlashStatistics: Sendable {
     package var (readValues, readBytes): (UInt64, UInt64) = (0, 0)
     /// The values that were evicted, because the device had not kept up.
     package var skippedValues: UInt64 = 0
-    /// The reads that were not begun, because the device was stalled or too many were waiting.
+    /// The reads that ended too late for their reply, or were not begun because the device is slow.
     package var refusedReads: UInt64 = 0
     /// The reads that came too late for their value, which the log had overwritten.
     package var overwrittenValues: UInt64 = 0

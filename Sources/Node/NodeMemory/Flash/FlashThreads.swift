@@ -10,7 +10,7 @@ internal import Synchronization
 package final class FlashThreads: FlashDevice {
     /// The reads that wait, oldest first, and the time at which the oldest of the others began.
     private struct Reads {
-        var queue: ArraySlice<(request: FlashRead, at: Instant)> = []
+        var queue: ArraySlice<QueuedFlashRead> = []
         var begun: Instant?
 
         func isStalled(at now: Instant) -> Bool {
@@ -168,7 +168,7 @@ package final class FlashThreads: FlashDevice {
             guard reads.queue.count < Self.queueLimit, !reads.isStalled(at: now) else {
                 return false
             }
-            reads.queue.append((request, now))
+            reads.queue.append(QueuedFlashRead(request: request, askedAt: now))
             return true
         }
         if isQueued { hasNewReads.store(true, ordering: .releasing) } else { reportSlowRead() }
@@ -199,32 +199,33 @@ package final class FlashThreads: FlashDevice {
                 return !reads.queue.isEmpty
             }
             guard !device.ended.isEmpty else { continue }
-            for (result, code) in device.ended { count(result, code: code) }
+            // A read may have blocked.
+            let end = memory.clock.now
+            for (read, result, code) in device.ended {
+                count(result, code: code, isLate: read.isLate(at: end))
+            }
             deliver(device.ended.map(\.result))
             device.ended = []
         }
     }
 
     /// Removes the requests that may begin from the queue, and drops those whose replies are sent.
-    private func takeReads(_ device: FlashReader, at now: Instant) -> [FlashRead] {
+    private func takeReads(_ device: FlashReader, at now: Instant) -> [QueuedFlashRead] {
         let taken = reads.withLock { reads in
             reads.begun = reads.begun ?? now
             defer { reads.queue = reads.queue.dropFirst(device.room) }
             // `Array(_:)` could share the queue's storage, which the loops change meanwhile.
             return reads.queue.prefix(device.room).map { $0 }
         }
-        return taken.compactMap { request, since in
-            if request.ticket == nil || now < since.advanced(by: FlashRead.timeout) {
-                return request
-            }
-            reportSlowRead()
-            return nil
-        }
+        for read in taken where read.isLate(at: now) { reportSlowRead() }
+        return taken.filter { !$0.isLate(at: now) }
     }
 
-    private func count(_ result: FlashResult, code: Int32) {
+    private func count(_ result: FlashResult, code: Int32, isLate: Bool) {
         if code != 0 { report("cannot be read (\(String(cString: strerror(code))))", \.errors) }
-        if result.value != nil {
+        if result.value != nil && isLate {
+            reportSlowRead()
+        } else if result.value != nil {
             counts.withLock {
                 $0.readValues += 1
                 $0.readBytes += UInt64(result.read.place.count)
