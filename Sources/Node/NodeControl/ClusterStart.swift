@@ -96,7 +96,7 @@ package final class ClusterStart {
             disk = nil
         }
         cluster.keyring.mayAdmitKeyless = sockets.mayBeKeyless
-        if predecessor != nil { cluster.restart.succeed() }
+        if let predecessor { cluster.restart.succeed(predecessor) }
         cluster.restart.bequeath(handover?.deletes ?? [])
         cluster.restart.events.withLock { $0 = handover?.events ?? [] }
         self.sockets = sockets

@@ -13,7 +13,8 @@ from contextlib import ExitStack
 import pytest
 from pymemcache.client.rendezvous import RendezvousHash
 
-from blackbox.cluster import Cluster, run_kiln
+from blackbox.certificates import tls_options
+from blackbox.cluster import Cluster, Node, run_kiln
 from blackbox.servers import kiln_binary
 from blackbox.waiting import wait_until
 from test_after_outage import ListedCluster, stop
@@ -101,6 +102,27 @@ def test_a_node_of_another_name_hides_what_its_crashed_predecessor_served():
         crashed.stop()
         cluster.await_ring(3)
         assert {unknown_hash(key) for key in found(cluster, unknown_hash)} == {0, 2}
+
+
+def test_a_restart_reports_the_items_that_its_address_hides(authority, identity):
+    class EncryptedCluster(Cluster):
+        def launch(self, _number, flags):
+            return Node(*flags, *tls_options(identity), context=authority.context())
+
+    with EncryptedCluster([1, 1, 1]) as cluster:
+        read_until(cluster, unknown_hash, routing="by-key", state="no-rule")
+        node, own = cluster.nodes[VICTIM], {key for key in KEYS if unknown_hash(key) == VICTIM}
+        command = ("restart", "--server", node.name, "--tls", "--ca-file", str(authority.certificate))
+        store(cluster, unknown_hash)
+        with node.connect() as writer:
+            assert writer.set(b"k", b"v") == b"STORED"
+            assert run_kiln(*command, timeout=120).stdout.split()[-2:] == ["items", "lost"]
+        cluster.await_ring(3)
+        assert not found(cluster, unknown_hash, own)
+        store(cluster, unknown_hash)
+        assert run_kiln(*command, timeout=120).stdout.split()[-2:] == ["items", "kept"], "an earlier bound counts"
+        cluster.await_ring(3)
+        assert found(cluster, unknown_hash, own) == own
 
 
 def test_a_rolling_reboot_behind_a_balancer_keeps_the_items():

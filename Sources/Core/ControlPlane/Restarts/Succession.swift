@@ -12,7 +12,7 @@ public struct Succession: Equatable, Sendable {
     /// The leader that it last knew.
     var leader: NodeID?
     /// The latest epoch whose previous owners have all stopped serving.
-    var settledEpoch: UInt64 = 0
+    public internal(set) var settledEpoch: UInt64 = 0
     /// True if the process had a serve lease when it was told to stop.
     var wasServing = false
     /// The Raft state of a node without a data directory, and whether that node may vote.

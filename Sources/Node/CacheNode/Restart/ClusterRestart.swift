@@ -50,15 +50,17 @@ struct ClusterRestart {
         RestartMoment.heirAdmitted.reach()
     }
 
-    /// Returns true in the heir if the cluster forgets its items, because its clients noticed the
-    /// restart and may have dropped writes.
+    /// Returns true in the heir if the cluster forgets its items or its address hides them, because
+    /// its clients noticed the restart and may have dropped writes.
     static func areItemsForgotten(_ shared: NodeShared) -> Bool {
         guard let cluster = shared.cluster, cluster.restart.mayForget,
             let topology = shared.topology
         else { return false }
         let own = cluster.member
         let listed = topology.members.first { $0.id == own.id && $0.bootID == cluster.bootID }
-        return listed?.restartedInPlace != true && AddressKeys(of: own, in: topology).areForgotten
+        guard listed?.restartedInPlace != true else { return false }
+        return AddressKeys(of: own, in: topology).areForgotten
+            || cluster.restart.isNew(epoch: topology.addressBounds.epoch(of: own.id))
     }
 }
 

@@ -52,6 +52,8 @@ package final class SharedRestart: Sendable {
     let events = Mutex<[UInt8]>([])
     /// True if this process took its predecessor's place, rather than joining like a new node.
     private let isSuccessor = Atomic<Bool>(false)
+    /// The predecessor's last settled epoch, or 0 if this process is no successor.
+    private let inheritedEpoch = Atomic<UInt64>(0)
     private let isArriving = Atomic<Bool>(false)
     private let keepsItems = Atomic<Bool>(false)
     private let abandonsCluster = Atomic<Bool>(false)
@@ -114,7 +116,13 @@ package final class SharedRestart: Sendable {
     // MARK: The successor
 
     /// Records that this process takes its predecessor's place in the cluster.
-    func succeed() { isSuccessor.store(true, ordering: .releasing) }
+    func succeed(_ predecessor: Succession) {
+        inheritedEpoch.store(predecessor.settledEpoch, ordering: .releasing)
+        isSuccessor.store(true, ordering: .releasing)
+    }
+
+    /// Returns true unless an epoch is known to have begun before this process.
+    package func isNew(epoch: UInt64) -> Bool { epoch > inheritedEpoch.load(ordering: .acquiring) }
 
     /// Records the `--after-outage` that is in force when a routing table arrives.
     func note(_ setting: AfterOutage) { keepsItems.store(setting == .keep, ordering: .releasing) }
