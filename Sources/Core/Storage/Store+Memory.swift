@@ -196,6 +196,16 @@ extension Store {
         }
     }
 
+    /// Exceeds the limit once for the spare segments, which a process that begins with full memory
+    /// could otherwise get only by dropping values.
+    private mutating func takeFirstFlashSpares() {
+        flash.hasHadSpares = true
+        let count = configuration.geometry.segmentSlots
+        while spareSlots.count < flash.spares, let slot = request(count, .inExchange) {
+            spareSlots.append(slot)
+        }
+    }
+
     private mutating func request(_ count: Int, _ request: SlotRequest) -> UInt32? {
         guard let slot = source.request(count, request) else { return nil }
         counts.slots += count
@@ -272,6 +282,7 @@ extension Store {
     ///
     /// Repeated rounds end, because each one drops items or dead bytes, or lowers a read count.
     private mutating func freeSomething(at now: Instant) -> Bool {
+        if flash.device != nil && !flash.hasHadSpares { takeFirstFlashSpares() }
         if freeEndedSegment(at: now) { return true }
         // A put waits for this, so compact only a few segments, or more if eviction is disabled.
         let bytes = (configuration.evicts ? 4 : 16) * configuration.segmentBytes
@@ -313,7 +324,7 @@ extension Store {
         }
     }
 
-    private mutating func give(_ slot: UInt32, count: Int) {
+    mutating func give(_ slot: UInt32, count: Int) {
         counts.slots -= count
         source.release(slot, count)
     }

@@ -1,4 +1,5 @@
 import Primitives
+import Synchronization
 import TestScripts
 import Testing
 
@@ -17,6 +18,23 @@ struct FlashTests {
         let onFlash = (0..<count).count { bed.item($0)?.isOnFlash == true }
         let (evictions, references) = (bed.store.statistics.evictions, bed.store.referenceCount)
         #expect(evictions == 0 && references == onFlash && onFlash > count / 2)
+        bed.store.checkInvariants(pool: bed.pool)
+    }
+
+    /// A process that takes over full memory has no spare segments.
+    @Test func aStoreThatBeginsFullDropsNoValue() {
+        let bed = FlashBed(flashBytes: 16 << 20)
+        bed.store.flashDevice = nil
+        for key in 0..<100 { bed.set(key, value(key, bytes: 20_000)) }
+        while let slot = bed.store.spareSlots.popLast() {
+            bed.store.give(slot, count: bed.pool.geometry.segmentSlots)
+        }
+        bed.pool.pool.withLock { $0.charge(100 << 10) }
+        let kept = (0..<100).filter { bed.item($0) != nil }
+        bed.store.flashDevice = bed.flash
+        for key in 100..<200 { bed.set(key, value(key, bytes: 20_000)) }
+        let isWhole = (kept + (100..<200)).allSatisfy { bed.value($0) == value($0, bytes: 20_000) }
+        #expect(isWhole && kept.count > 30)
         bed.store.checkInvariants(pool: bed.pool)
     }
 
