@@ -79,6 +79,7 @@ extension Migration {
         plan.clients = try Client.all(of: memcached)
         plan.freeBytes = kiln.servers.reduce(0) { $0 + $1.freeBytes }
         plan.kilnItems = kiln.servers.reduce(0) { $0 + $1.statistics.sum("curr_items") }
+        let backedUp = try backedUpPrefixes()
         var ledger = try listPool()
         var copiedBytes = 0
         while ledger.hasWork(at: 0) {
@@ -92,7 +93,8 @@ extension Migration {
                 } else if !accepts(itemOf: bytes) {
                     plan.tooLarge += 1
                 } else {
-                    plan.neededBytes += MigrationPlan.footprint(of: bytes)
+                    let copies = backedUp.contains { ledger.key(of: job).starts(with: $0) } ? 2 : 1
+                    plan.neededBytes += copies * MigrationPlan.footprint(of: bytes)
                     let fits = plan.neededBytes <= plan.freeBytes
                     if fits { copiedBytes += bytes } else { plan.withoutRoom += 1 }
                 }
@@ -102,6 +104,15 @@ extension Migration {
             Double(plan.fitting) / Double(settings.itemsPerSecond),
             Double(copiedBytes) / Double(settings.bytesPerSecond))
         return plan
+    }
+
+    /// Returns the prefixes of the keys that two nodes store.
+    private func backedUpPrefixes() throws(MigrationError) -> [[UInt8]] {
+        // A release without backups has neither the statistic nor the verb.
+        guard kiln.servers.count > 1, case let node = kiln.servers[0],
+            try node.ask("stats cluster").values["cluster_backups_sent"] != nil
+        else { return [] }
+        return try node.askKiln("backup", for: BackedUpKeys.self).keyPrefixes
     }
 
     /// Returns a ledger in which all keys of the pool wait to be copied.

@@ -9,7 +9,7 @@ import pytest
 
 from blackbox import binary
 from blackbox.certificates import tls_options
-from blackbox.cluster import run_kiln
+from blackbox.cluster import Cluster, run_kiln
 from blackbox.migration import Item, Migration, read_items, write_items
 from blackbox.pausing import pause, resume
 from blackbox.rollout import PoolClient
@@ -143,6 +143,19 @@ def test_a_small_kiln_gets_the_most_recently_used_items(stack):
     assert "Kiln is full" in errors
     assert report["left_out"]["no_room"] == pytest.approx(plan["no_room"], rel=0.25)
     assert read_items(kiln.connect(), list(hot)) == hot
+
+
+def test_a_dry_run_counts_backed_up_items_twice(stack):
+    old = stack.enter_context(Server("memcached", "-t", "1"))
+    kiln = stack.enter_context(Cluster([1, 1])).nodes[0]
+    write_items(old.connect(), {b"%c:%d" % (kind, n): Item(b"x" * 1_000) for kind in b"ab" for n in range(100)})
+
+    def needed_bytes():
+        return json.loads(migrate([old], kiln, "--dry-run", "-o", "json").stdout)["needed_bytes"]
+
+    plain = needed_bytes()
+    assert run_kiln("backup", "a:*", "--wait", "--server", kiln.name, timeout=60).returncode == 0
+    assert needed_bytes() == pytest.approx(plain * 1.5, rel=0.01)
 
 
 def test_keys_that_clients_write_or_delete_in_kiln_are_left_alone(pool, kiln, stack):
