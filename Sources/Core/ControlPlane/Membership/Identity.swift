@@ -34,7 +34,7 @@ public struct Identity: Equatable, Sendable {
 }
 
 extension Identity: ProtobufMessage {
-    package static var blank: Self { Self(name: "", bootID: 0) }
+    package static var blank: Self { Self(name: "", bootID: 0, incarnation: 0) }
 
     package mutating func visit(_ fields: inout ProtobufFields) throws(ProtobufError) {
         try fields.string(1, &name, limit: 255)
