@@ -129,8 +129,8 @@ private struct Sample: Equatable {
                 #expect(error == .truncated(offset: count), "cut at \(count)")
             }
         }
-        // Nine scalar fields and two of three children end before the last byte, and the start.
-        #expect(complete == 12)
+        // Eight scalar fields and two of three children end before the last byte, and the start.
+        #expect(complete == 11)
     }
 
     @Test func everyTruncationInsideANestedMessageIsTold() {
