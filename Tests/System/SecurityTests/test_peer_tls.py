@@ -165,6 +165,8 @@ def test_strangers_are_refused_and_both_sides_say_why(
         ("foreign", peer_flags(foreign, authority), "this node's certificate", "certificate is not accepted"),
         ("late", peer_flags(expired, authority), "expired", "has expired"),
     ]
+    # Balancing would raise the epoch too.
+    await_balance(trio)
     before = trio.nodes[0].verb("members")
     with judging_clients(trio, 2, 50):
         for name, flags, own, others in cases:
