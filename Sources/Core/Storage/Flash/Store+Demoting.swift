@@ -15,9 +15,9 @@ struct FlashTier {
     var promotions: UInt64 = 0
     /// The positions of the values that are being read without a reply that waits for them.
     var loading: Set<UInt64> = []
-    /// True once the store has got its first spare segments.
+    /// True once the store has taken its first spare segments.
     var hasHadSpares = false
-    /// True while memory is sought for a value that may as well stay on flash.
+    /// True while the store looks for room for a value that can also stay on flash.
     var isPromoting = false
     /// The times at which scans first and last found the device stalled.
     var stall: (began: Instant, seen: Instant)?

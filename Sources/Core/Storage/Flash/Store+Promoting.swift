@@ -34,7 +34,8 @@ extension Store {
         }
         // Commands have ignored an item that the log has passed, so it may have been deleted since.
         guard let value = result.value, !flash.hasLost(old) else { return lose(item) }
-        // A reply has its value already, but a scan would wait for this one forever.
+        // If there is no room, a value that a client has read stays on flash. One that a scan needs
+        // is removed, because the scan would wait for it forever.
         flash.isPromoting = result.read.ticket != nil
         defer { flash.isPromoting = false }
         guard let position = try? allocate(shape.bytes, attributes.expiry, keeping: item, at: now)
