@@ -45,6 +45,17 @@ def key_rows(page: Page) -> dict[str, str]:
     )
 
 
+def await_chart(page: Page, seconds: int) -> None:
+    """Waits until the first chart has drawn that many more seconds.
+
+    The number of points does not show this, because it stops growing once the node is five minutes old.
+    """
+    newest, line = "rates.points.at(-1).time", "document.querySelector('#charts path').getAttribute('d')"
+    time_before, line_before = page.run(f"[{newest}, {line}]")
+    wait_until(lambda: page.run(newest) >= time_before + seconds, "the chart gets new points")
+    assert page.run(line) != line_before
+
+
 def test_it_is_one_document_that_needs_no_other(trio: Cluster) -> None:
     status, headers, body = get(trio.nodes[0], "/")
     assert status == 200
@@ -146,9 +157,7 @@ def test_it_updates_live_and_shows_a_hot_key_at_once(trio: Cluster, page: Page, 
         # Rates move from second to second.
         shown = {text(page, "#charts figure b")}
         wait_until(lambda: shown.add(text(page, "#charts figure b")) or len(shown) > 3, "figures change")
-        points = "document.querySelector('#charts path').getAttribute('d').split('L').length"
-        before = page.run(points)
-        wait_until(lambda: page.run(points) >= before + 2, "the lines grow")
+        await_chart(page, seconds=2)
         # The keyboard opens the details, and they stay open.
         page.run("document.querySelector('#keys button').focus()")
         for kind in ["keyDown", "keyUp"]:
@@ -156,8 +165,7 @@ def test_it_updates_live_and_shows_a_hot_key_at_once(trio: Cluster, page: Page, 
                 "Input.dispatchKeyEvent", type=kind, key="Enter", code="Enter", text="\r", windowsVirtualKeyCode=13
             )
         wait_until(lambda: "Heat" in (text(page, ".why") or ""), "the details are there")
-        before = page.run(points)
-        wait_until(lambda: page.run(points) >= before + 3, "the page has been updated three times")
+        await_chart(page, seconds=3)
         assert "Heat" in (text(page, ".why") or "")
         assert page.run("document.activeElement.tagName") == "BUTTON", "the keyboard's place is kept"
 
