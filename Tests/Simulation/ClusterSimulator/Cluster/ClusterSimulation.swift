@@ -62,6 +62,7 @@ enum ClusterSimulation {
             try cluster.renewLate()
             try cluster.deleteEvictedItem()
             try cluster.stallHandOff()
+            try cluster.abandonFill()
             try cluster.shutDown()
         } catch {
             violation = Violation(

@@ -19,6 +19,9 @@ struct CommandDraft {
     /// The CAS unique, fill lease token or fencing token, if the kind has one.
     let condition: UInt64
 
+    /// Returns the milliseconds for which the read with this number waits for a fill.
+    static func fillWait(of number: Int) -> Int { 1 + number % 1_500 }
+
     /// The command in the text or meta protocol.
     var text: String {
         let size = value.utf8.count
@@ -29,7 +32,7 @@ struct CommandDraft {
         case .gets: return "gets \(key)\r\n"
         case .metaGet: return number.isMultiple(of: 2) ? "mg \(key) v c\r\n" : "mg \(key) v\r\n"
         case .vivify: return "mg \(key) v c N30\r\n"
-        case .patientRead: return "mg \(key) v c N30 P\(1 + number % 1_500)\r\n"
+        case .patientRead: return "mg \(key) v c N30 P\(Self.fillWait(of: number))\r\n"
         case .gat: return "gat \(seconds) \(key)\r\n"
         case .expire: return "gat -1 \(key)\r\n"
         case .touch: return "touch \(key) \(seconds)\(ending)"

@@ -34,10 +34,11 @@ struct ClusterExecution {
             return shard.expiry(of: key, at: clocks.instant).map { $0 < expiry } ?? false
         }
 
-        /// Returns true if the command did not see the stored value, which is gone now.
-        func hasRemovedHidden(in shard: inout ShardInstance) -> Bool {
-            before == nil && beneath != nil
-                && shard.peek(key, at: Moment(clocks, notBefore: .lowest)) == nil
+        /// Returns what became of a stored value that the command did not see, if there was one.
+        func hiddenItem(in shard: inout ShardInstance) -> HiddenItem? {
+            guard before == nil, beneath != nil else { return nil }
+            return shard.peek(key, at: Moment(clocks, notBefore: .lowest)) == nil
+                ? .removed : .stored
         }
 
         /// Returns the value that the command has left.
@@ -49,14 +50,16 @@ struct ClusterExecution {
         }
     }
 
+    /// The state, after a command, of a key whose item the command did not see.
+    enum HiddenItem { case removed, stored }
+
     /// The ticket of a deferred command; otherwise 0.
     let ticket: UInt64
     let reply: [UInt8]
     let before, after: StoredValue?
     /// True if the command made the key's item expire earlier.
     let isShortened: Bool
-    /// True if the command removed an item that it did not see.
-    let hasRemovedHidden: Bool
+    let hiddenItem: HiddenItem?
     /// The item's expiry before the command.
     let expiry: Expiry?
     /// The shard's backup when the command ran, which may be before the end of its turn.
@@ -66,7 +69,7 @@ struct ClusterExecution {
         (self.ticket, self.reply, backupID) = (ticket, reply, shard.backups.source.id)
         (before, after) = (start.before, start.after(in: &shard))
         (isShortened, expiry) = (start.isShortened(in: &shard), start.expiry)
-        hasRemovedHidden = start.hasRemovedHidden(in: &shard)
+        hiddenItem = start.hiddenItem(in: &shard)
     }
 }
 
@@ -121,10 +124,14 @@ extension WholeCluster {
         countKept(operation.key, before, after, process)
         try judgeFence(operation, before, after, execution.reply, on: node, process)
         try ledger.executed(operation, before, after, at: world.now)
+        // A loop with the previous table, or a client of another address, would find that item.
+        if operation.deletes, !operation.isOwed, execution.hiddenItem == .stored {
+            throw Finding("a delete removes an item that it does not see", operation.brief)
+        }
         // A delete also removes a received item that the table hides, unseen by the ledger. So does
         // any command that may change an item, if its address hides that item.
         let removesHidden =
-            execution.hasRemovedHidden && !operation.isPlainRead && pool.forgettingEpoch > 0
+            execution.hiddenItem == .removed && !operation.isPlainRead && pool.forgettingEpoch > 0
         if operation.deletes || operation.isOwed || removesHidden, before == nil {
             process.arrival?.received[operation.key] = nil
         }

@@ -34,6 +34,8 @@ struct RaftClients {
     var begun: UInt64 = 0
     /// The number of writes and reads answered since the faults stopped.
     var answeredInPeace: UInt64 = 0
+    /// The ticket of a read that a leader received after it was cut off.
+    var isolatedRead: UInt64?
     /// True once the run is ending and clients start no more operations.
     var areStopped = false
 }

@@ -133,6 +133,9 @@ extension RaftCluster {
     mutating func readReady(
         _ ticket: UInt64, _ place: UInt64, on index: Int
     ) throws(Finding) {
+        guard ticket != clients.isolatedRead else {
+            throw Finding("a majority confirms each read", "\(nodes[index].id) is cut off")
+        }
         guard let operation = operation(ticket, on: index) else { return }
         let applied = nodes[index].registers.appliedIndex
         world.note("\(nodes[index].id) answers read \(ticket) at \(applied)")

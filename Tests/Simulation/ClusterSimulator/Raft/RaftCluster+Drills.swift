@@ -63,13 +63,16 @@ extension RaftCluster {
         setCut(of: [before], from: voters, by: -1)
     }
 
-    /// Checks that a leader without a majority steps down within an election timeout and is
-    /// replaced.
+    /// Checks that a leader without a majority grants no read, steps down within an election
+    /// timeout and is replaced.
     private mutating func leaderIsCutOff() throws(Finding) {
         let before = try leadership()
         let others = nodes.indices.filter { $0 != before.leader }
         world.note("drill: leader \(nodes[before.leader].id) is cut off")
         setCut(of: [before.leader], from: others, by: 1)
+        clients.begun += 1
+        clients.isolatedRead = clients.begun
+        try step(.read(ticket: clients.begun), on: before.leader)
         // The shortest election timeout on a clock that is 1% slow, plus a tick.
         try run(until: world.now + 320_000_000)
         guard !nodes[before.leader].leads else {
