@@ -88,7 +88,8 @@ def main() -> None:
     text = show_table(["resident memory", "result", "target", ""], rows)
     method = f"""Resident memory of the whole process. In the first four rows, nodes are filled with twice as many
         values of 1,000 bytes as fit; of three nodes, the largest counts. The last row is a ratio: each server has one
-        thread, and holds {options.items:,} items with keys of 16 bytes and values of 100."""
+        thread, and holds {options.items:,} items with keys of 16 bytes and values of 100. With `-m 1024`, Kiln's figure
+        includes up to 2.5 MiB for each of its four shards, which it maps ahead of a growing index."""
     write_page(options, "Resident memory", [method, text])
     finish("resident", options, results, all(one["passed"] for one in results))
 
