@@ -13,7 +13,7 @@ extension WholeCluster {
         world.note("drill: key-\(key) is never filled, and reads wait at \(nodes[index].name)")
         _ = try carryOut(.delete, key, at: index)
         _ = try carryOut(.vivify, key, at: index)
-        // The winner's own first read does not wait, but its second one does.
+        // The end of the first lease may release the first read.
         for _ in 0..<2 {
             guard let connection = clients[driller].connection else { return }
             let read = make(.patientRead, key, driller)

@@ -124,7 +124,7 @@ extension WholeCluster {
         countKept(operation.key, before, after, process)
         try judgeFence(operation, before, after, execution.reply, on: node, process)
         try ledger.executed(operation, before, after, at: world.now)
-        // A loop with the previous table, or a client of another address, would find that item.
+        // Another loop or address could still find a hidden item. An owed delete may spare it.
         if operation.deletes, !operation.isOwed, execution.hiddenItem == .stored {
             throw Finding("a delete removes an item that it does not see", operation.brief)
         }
