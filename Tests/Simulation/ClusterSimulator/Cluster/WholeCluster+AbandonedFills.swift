@@ -1,5 +1,5 @@
-// A drill: a read waits for a fill that never comes. The other clients cannot show a read that waits
-// too long, because they disconnect after three seconds.
+// A drill: a read waits for a fill that never comes. The other clients cannot show a read that
+// waits too long, because they disconnect after three seconds.
 
 import Primitives
 
