@@ -31,13 +31,28 @@ def store(server, keys, size):
                 connection.read_line()
 
 
-def fill(server):
-    """Writes to a node until it evicts."""
+def fill(server, choose=lambda keys: keys):
+    """Writes the keys that `choose` picks to a node until it evicts."""
     for start in range(0, 100_000, 2_000):
-        store(server, [b"fill%d" % number for number in range(start, start + 2_000)], 10_000)
+        store(server, choose([b"fill%d" % number for number in range(start, start + 2_000)]), 10_000)
         if int(server.statistics()["evictions"]) > 0:
             return
     raise AssertionError("the node does not fill up")
+
+
+def fill_first_node(cluster, count, size):
+    """Fills only the first node, and returns keys that it stored on the others, which thus evict none."""
+
+    def owned_by(numbers, keys):
+        owners = cluster.owners([key.decode() for key in keys])
+        return [key for key in keys if owners[key.decode()] in numbers]
+
+    home = cluster.nodes[0]
+    fill(home, lambda keys: owned_by({0}, keys))
+    await_bound(home)
+    keys = owned_by({1, 2}, [b"key%d" % number for number in range(3 * count)])[:count]
+    store(home, keys, size)
+    return keys
 
 
 def await_bound(server):
@@ -106,10 +121,8 @@ def test_a_full_node_stays_near_its_limit(threads):
 def test_a_burst_of_forwarded_reads_is_bounded_answered_and_released(threads):
     with Cluster([1, 1, 1], "--hot-keys", "off", threads=threads) as cluster:
         home = cluster.nodes[0]
-        fill(home)
-        await_bound(home)
-        keys, size = [b"key%d" % number for number in range(500)], 10_000
-        store(home, keys, size)
+        size = 10_000
+        keys = fill_first_node(cluster, 500, size)
         generator = random.Random(1)
         for protocol in ("get", "mg", "binary"):
             asked = [generator.sample(keys, 50) for _ in range(200)]  # 100 MB of replies
@@ -126,10 +139,8 @@ def test_a_burst_of_hot_keys_without_copies_is_bounded_too():
     """Most of the pinned keys' copies do not fit, so their reads are forwarded."""
     with Cluster([1, 1, 1]) as cluster:
         home = cluster.nodes[0]
-        fill(home)
-        await_bound(home)
-        keys, size = [b"key%d" % number for number in range(100)], 200_000
-        store(home, keys, size)
+        size = 200_000
+        keys = fill_first_node(cluster, 100, size)
         for key in keys:
             home.verb(f"hotkeys pin {key.decode()} copies=2")
         generator = random.Random(1)
