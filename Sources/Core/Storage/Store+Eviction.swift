@@ -208,6 +208,8 @@ extension Store {
 
     /// Removes an expired or flushed item from the index, and counts it as reclaimed.
     mutating func end(_ item: WalkedItem) {
+        // A loop that read its clock earlier does not yet see that the item has expired.
+        snapshots.end(item.mixed)
         counts.reclaimed &+= 1
         if !item.layout.wasFetched { counts.expiredUnfetched &+= 1 }
         index.end(item.word, item.mixed, isFlushed: isFlushed(item.layout))

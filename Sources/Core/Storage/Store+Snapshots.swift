@@ -1,7 +1,7 @@
 // Snapshots of hot items, which event loops read without the shard's lock.
 //
 // Every function that changes or removes a servable item ends its snapshot: `put`, `link`,
-// `setAttributes`, `remove`, `evicted` and `updateFloor`. Expiry is checked by the reader.
+// `setAttributes`, `remove`, `evicted`, `end` and `updateFloor`. The reader checks the expiry.
 public import Primitives
 
 extension Store {

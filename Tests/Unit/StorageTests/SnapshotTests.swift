@@ -49,6 +49,22 @@ struct SnapshotTests {
         #expect(ended > 100)
     }
 
+    @Test("reclaiming an expired item ends its snapshot, for a loop whose clock is behind")
+    func endsWithExpiredItem() throws {
+        var run = ModelRun(
+            ModelPlan(name: "", operations: 0, keys: 1, limitBytes: 256 << 10), seed: 7)
+        var attributes = ItemAttributes(version: run.version())
+        attributes.expiry = Expiry(after: 1, from: run.clock.now)
+        let key = run.keys[0]
+        try run.store.set(key, [1], attributes, at: run.clock.now)
+        let held = snapshot(of: key, in: &run, SnapshotBudget())
+        #expect(held?.view.isCurrent == true)
+        run.clock.advance(seconds: 3)
+        run.maintain()
+        #expect(run.store.statistics.reclaimed == 1)
+        #expect(held?.view.isCurrent == false)
+    }
+
     @Test("an item that is read only through its snapshot is not evicted, and then freed")
     func keepsItem() throws {
         var run = ModelRun(
