@@ -131,13 +131,20 @@ extension WholeCluster {
         of arrival: ClusterArrival, _ process: ClusterProcess, _ loop: ClusterLoop
     ) throws(Finding) {
         let arcs = arcSet(of: arrival.handOff)
+        // A target that was removed before it read the last message has missed later changes. It
+        // serves nothing until another hand-off, which is checked in turn.
+        let wasRemoved = topologies.contains { epoch, topology in
+            epoch > arrival.handOff.id
+                && !topology.members.contains { $0.id == arrival.handOff.target }
+        }
         for key in keys.indices {
             let word = keys[key]
             // Other arcs may hold items left over from earlier hand-offs.
             guard arcs.contains(word.span.bytes, KeyHash(of: word.span.bytes)),
                 let item = stored(key, in: process, at: loop.clock),
                 item.isRenewed,
-                ledger.latest(key) != item
+                ledger.latest(key) != item,
+                !wasRemoved || ledger.latest(key)?.value == item.value
             else { continue }
             world.coverage.add(.itemsKept)
             try ledger.kept(key, item)

@@ -29,6 +29,7 @@ extension WholeCluster {
         }
         if operation.kind == .flush { return beginFlush(operation, connection, loop) }
         if operation.kind == .oversize { return try refuseOversize(operation, connection, loop) }
+        let floor = operation.floor
         // A line that changes its keys waits for flushes as a whole, before its first key.
         if !connection.isInLine || operation.isPlainRead { noteEarlierFlushes(of: operation, loop) }
         if connection.isUploading { return try finishUpload(operation, connection, loop) }
@@ -39,6 +40,8 @@ extension WholeCluster {
         if place == .paused { return waitForFlush(operation, connection, loop) }
         try judgeFlushOrder(of: operation, loop)
         guard let isAnswered = try execute(operation, place, isPart: isPart, end, nil, loop) else {
+            // The node takes the read later, when the flushes before it may have failed.
+            if operation.isPlainRead { (operation.floor, operation.earlierFlushes) = (floor, nil) }
             return waitForAdmission(operation, connection, loop)
         }
         connection.isInLine = operation.keysBehind > 0
