@@ -142,6 +142,9 @@ a CPU ({options.hot_percent} % for one key).
 {options.routing} does, except where the table says otherwise, and the cluster has learnt that before the runs.
 The figures are medians of {options.rounds} runs of {options.seconds} s ({HOT_KEY_ROUNDS} runs for one key).
 The ratios are medians over neighbouring runs.
+
+With one key, five nodes serve what one memcached does, so the ratio is at most 5 if a `get` costs both the same CPU time. It is
+lower by the factor that the table's last column shows.
 {markdown(judge(runs))}"""
 
 
