@@ -43,7 +43,7 @@ LOADS = [
 ]
 #: Four of five reads are handled by two nodes. If each costs what memcached does, the cluster has 1 / 1.8 of its rate.
 FORWARDING_TARGET = 0.55
-FORWARDING = KnownMiss("a node that forwards a read receives and sends twice, and memcached once", floor=0.45)
+FORWARDING = KnownMiss("a forwarded read costs a second node's CPU time, and two more messages", floor=0.45)
 # Load, depth, ratio, what it has to be at least, and why it is not.
 TARGETS = [
     ("one key", 1, "sticky / hashed", 4.0, None),
