@@ -119,11 +119,14 @@ extension WholeCluster {
 
     /// Records which flushes a node had read before a command; a read must not see their items.
     func noteEarlierFlushes(of operation: ClusterOperation, _ loop: ClusterLoop) {
-        guard operation.earlierFlushes == nil else { return }
-        let earlier = loop.knownFlushes.filter { $0.holds(keys[operation.key], at: loop.clock) }
+        let key = keys[operation.key]
+        let earlier =
+            operation.earlierFlushes ?? loop.knownFlushes.filter { $0.holds(key, at: loop.clock) }
         operation.earlierFlushes = earlier
         guard operation.isPlainRead else { return }
-        for flush in earlier { operation.floor.raise(began: flush.operation.began, version: 0) }
+        for flush in earlier where flush.hasSucceeded == true || flush.holds(key, at: loop.clock) {
+            operation.floor.raise(began: flush.operation.began, version: 0)
+        }
     }
 
     /// Checks that a write does not proceed while an earlier flush could still remove its item.

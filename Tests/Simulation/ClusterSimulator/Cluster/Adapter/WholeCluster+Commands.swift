@@ -41,7 +41,7 @@ extension WholeCluster {
         try judgeFlushOrder(of: operation, loop)
         guard let isAnswered = try execute(operation, place, isPart: isPart, end, nil, loop) else {
             // The node takes the read later, when the flushes before it may have failed.
-            if operation.isPlainRead { (operation.floor, operation.earlierFlushes) = (floor, nil) }
+            operation.floor = floor
             return waitForAdmission(operation, connection, loop)
         }
         connection.isInLine = operation.keysBehind > 0

@@ -307,7 +307,7 @@ extension WholeCluster {
         guard topologies.allSatisfy({ $0.key < epoch || $0.value.handOffs.isEmpty }) else { return }
         // A restart ends a drain, which moves arcs at once if the cluster moves no items.
         let former = topologies[epoch]?.members.first { $0.id == node.id }
-        guard former?.weight != 0 || member?.weight == 0 else { return }
+        guard settings.movesItems || former?.weight != 0 || member?.weight == 0 else { return }
         // They also miss if a node lacks a table for longer than its peers wait, restart or not.
         guard restarts.tableDelays.values.allSatisfy({ $0 < Self.tableTimeout }) else { return }
         world.coverage.add(.restartsUnnoticed)
