@@ -143,8 +143,8 @@ a CPU ({options.hot_percent} % for one key).
 The figures are medians of {options.rounds} runs of {options.seconds} s ({HOT_KEY_ROUNDS} runs for one key).
 The ratios are medians over neighbouring runs.
 
-With one key, five nodes serve what one memcached does, so the ratio is at most 5 if a `get` costs both the same CPU time. It is
-lower by the factor that the table's last column shows.
+With one key, five nodes share the work of one memcached, so the ratio would be 5 at equal CPU time per `get`. The
+first table's last column shows why it is lower.
 {markdown(judge(runs))}"""
 
 
