@@ -41,7 +41,10 @@ def fill(server, choose=lambda keys: keys):
 
 
 def fill_first_node(cluster, count, size):
-    """Fills only the first node, and returns keys that it stored on the others, which thus evict none."""
+    """Fills the first node, stores `count` values on the other nodes, and returns their keys.
+
+    The other nodes keep free memory, because a full node may evict a large value that nobody has read.
+    """
 
     def owned_by(numbers, keys):
         owners = cluster.owners([key.decode() for key in keys])
@@ -121,8 +124,10 @@ def test_a_full_node_stays_near_its_limit(threads):
 def test_a_burst_of_forwarded_reads_is_bounded_answered_and_released(threads):
     with Cluster([1, 1, 1], "--hot-keys", "off", threads=threads) as cluster:
         home = cluster.nodes[0]
-        size = 10_000
-        keys = fill_first_node(cluster, 500, size)
+        fill(home)
+        await_bound(home)
+        keys, size = [b"key%d" % number for number in range(500)], 10_000
+        store(home, keys, size)
         generator = random.Random(1)
         for protocol in ("get", "mg", "binary"):
             asked = [generator.sample(keys, 50) for _ in range(200)]  # 100 MB of replies
