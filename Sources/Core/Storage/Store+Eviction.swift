@@ -208,7 +208,7 @@ extension Store {
 
     /// Removes an expired or flushed item from the index, and counts it as reclaimed.
     mutating func end(_ item: WalkedItem) {
-        // A loop that read its clock earlier does not yet see that the item has expired.
+        // A loop that read its clock before the expiry would otherwise still serve its copy.
         snapshots.end(item.mixed)
         counts.reclaimed &+= 1
         if !item.layout.wasFetched { counts.expiredUnfetched &+= 1 }

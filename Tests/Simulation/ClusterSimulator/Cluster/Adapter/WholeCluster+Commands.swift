@@ -40,7 +40,7 @@ extension WholeCluster {
         if place == .paused { return waitForFlush(operation, connection, loop) }
         try judgeFlushOrder(of: operation, loop)
         guard let isAnswered = try execute(operation, place, isPart: isPart, end, nil, loop) else {
-            // The node takes the read later, when the flushes before it may have failed.
+            // An earlier flush may fail before the command is admitted, so the floor is set then.
             operation.floor = floor
             return waitForAdmission(operation, connection, loop)
         }
