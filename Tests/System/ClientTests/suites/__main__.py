@@ -1,6 +1,7 @@
 """Runs clients' own test suites on memcached and through one node of a cluster of three, and compares by test.
 
 Ends with `N passed, N failed`: a test passes that passes on both, and fails that ends otherwise than on memcached.
+The suite `partial-replies` instead checks how each library handles a reply that arrives in pieces.
 """
 
 import argparse
@@ -14,22 +15,24 @@ from pathlib import Path
 from blackbox.servers import REPOSITORY
 
 from .packages import Packages
+from .partial_replies import suite as partial_replies
 from .running import Results, Suites
 from .targets import Target
 
 KINDS = ("memcached", "kiln")
+NAMES = (*Suites.NAMES, partial_replies.NAME)
 FOLDER = REPOSITORY / ".build-clients"
 
 
 def arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="scripts/client-suites", description=__doc__)
-    parser.add_argument("suites", nargs="*", metavar="SUITE", help=f"some of: {', '.join(Suites.NAMES)}")
+    parser.add_argument("suites", nargs="*", metavar="SUITE", help=f"some of: {', '.join(NAMES)}")
     parser.add_argument("--inside", choices=KINDS, help=argparse.SUPPRESS)
     chosen = parser.parse_args()
-    unknown = set(chosen.suites) - set(Suites.NAMES)
+    unknown = set(chosen.suites) - set(NAMES)
     if unknown:
-        parser.error(f"no suite {', '.join(sorted(unknown))}; there are {', '.join(Suites.NAMES)}")
-    chosen.suites = [name for name in Suites.NAMES if not chosen.suites or name in chosen.suites]
+        parser.error(f"no suite {', '.join(sorted(unknown))}; there are {', '.join(NAMES)}")
+    chosen.suites = [name for name in NAMES if not chosen.suites or name in chosen.suites]
     return chosen
 
 
@@ -65,20 +68,15 @@ def summary(results: Results) -> str:
     return f"{values.count('passed')} passed, {values.count('failed')} failed, {values.count('skipped')} skipped"
 
 
-def main() -> int:
-    chosen = arguments()
-    if chosen.inside:
-        run_inside(chosen.inside, chosen.suites)
-        return 0
-    print(f"fetching clients into {FOLDER}, if they are not there", flush=True)
-    Packages(FOLDER).fetch()
+def compare(names: list[str]) -> tuple[int, int]:
+    """Runs suites on both kinds of server. Returns how many tests pass on both, and how many differ."""
     found = {}
     for kind in KINDS:
-        print(f"running {', '.join(chosen.suites)} on {kind}", flush=True)
-        found[kind] = results_of(kind, chosen.suites)
+        print(f"running {', '.join(names)} on {kind}", flush=True)
+        found[kind] = results_of(kind, names)
 
     passed = failed = 0
-    for name in chosen.suites:
+    for name in names:
         reference, ours = (found[kind][name] for kind in KINDS)
         print(f"{name}\n  on memcached: {summary(reference)}\n  through Kiln: {summary(ours)}")
         for test in sorted(reference | ours):
@@ -90,6 +88,24 @@ def main() -> int:
                 passed += 1
             elif through_kiln == "failed":
                 print(f"  fails on both: {test}")
+    return passed, failed
+
+
+def main() -> int:
+    chosen = arguments()
+    if chosen.inside:
+        run_inside(chosen.inside, chosen.suites)
+        return 0
+    print(f"fetching clients into {FOLDER}, if they are not there", flush=True)
+    packages = Packages(FOLDER)
+    packages.fetch()
+    counts = []
+    if compared := [name for name in chosen.suites if name in Suites.NAMES]:
+        counts.append(compare(compared))
+    if partial_replies.NAME in chosen.suites:
+        print(f"running {partial_replies.NAME}", flush=True)
+        counts.append(partial_replies.run(packages, log_folder(partial_replies.NAME)))
+    passed, failed = map(sum, zip(*counts, strict=True))
     print(f"what they said is in {FOLDER / 'logs'}\n{passed} passed, {failed} failed")
     return 1 if failed or not passed else 0
 

@@ -23,12 +23,15 @@ DEBIAN = (
     "libsasl2-modules",
     "php-cli",
     "php-dev",
+    "php-memcache",
     "php-memcached",
     "ruby",
     "ruby-activesupport",
     "ruby-dalli",
     "sasl2-bin",
 )
+#: Debian's packages that are fetched without their dependencies, which their clients do not need.
+DEBIAN_ALONE = ("libspymemcached-java", "mediawiki", "mediawiki-classes")
 #: Debian's source packages whose tests are in no binary package.
 DEBIAN_SOURCES = ("libcache-memcached-fast-perl", "libcache-memcached-perl")
 #: One that not every mirror has: without it the suite is left out, and says so.
@@ -56,7 +59,7 @@ class Packages:
 
     def fetch(self) -> None:
         """Fetches what is missing. A folder made for other versions is made anew."""
-        wanted = "\n".join((REQUIREMENTS.read_text(), *DEBIAN, *DEBIAN_SOURCES))
+        wanted = "\n".join((REQUIREMENTS.read_text(), *DEBIAN, *DEBIAN_ALONE, *DEBIAN_SOURCES))
         complete = self.folder / "complete"
         if not complete.is_file() or complete.read_text() != wanted:
             shutil.rmtree(self.folder, ignore_errors=True)
@@ -123,6 +126,7 @@ class Packages:
         run(*([] if os.geteuid() == 0 else ["sudo"]), *apt, "update")
         into = ("--option", f"Dir::Cache::archives={archives}", "--no-install-recommends", "--download-only")
         run(*apt, *into, "--yes", "install", *DEBIAN)
+        run(*apt, "download", *DEBIAN_ALONE, folder=archives)
         for archive in archives.glob("*.deb"):
             run("dpkg-deb", "--extract", archive, self.debian)
 
