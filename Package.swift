@@ -16,13 +16,11 @@ let strict: [SwiftSetting] = [
 let switched: [SwiftSetting] =
     Context.environment["KILN_TEST_SWITCHES"] == nil ? [] : [.define("KILN_TEST_SWITCHES")]
 
-/// Tests, the command line and the admin pages are not optimised, even in a release build.
+/// Tests, the command line, its output and the admin pages are not optimised in any build.
 ///
 /// Optimising them takes longer than it saves, as no cache request passes through them.
-let unoptimised = strict + [.unsafeFlags(["-Onone"])]
+let unoptimised: [SwiftSetting] = [.unsafeFlags(["-Onone"])]
 
-/// Binary searches and the like.
-let algorithms = Target.Dependency.product(name: "Algorithms", package: "swift-algorithms")
 let logging = Target.Dependency.product(name: "Logging", package: "swift-log")
 let argumentParser = Target.Dependency.product(
     name: "ArgumentParser", package: "swift-argument-parser")
@@ -43,7 +41,7 @@ func tests(
 ) -> Target {
     .testTarget(
         name: name, dependencies: dependencies, path: "Tests/\(folder)/\(name)", exclude: exclude,
-        swiftSettings: unoptimised)
+        swiftSettings: strict + unoptimised)
 }
 
 let package = Package(
@@ -61,9 +59,6 @@ let package = Package(
         .package(
             url: "https://github.com/apple/swift-argument-parser",
             .upToNextMinor(from: "1.8.2")),
-        .package(
-            url: "https://github.com/apple/swift-algorithms",
-            .upToNextMinor(from: "1.2.1")),
         .package(
             url: "https://github.com/apple/swift-collections",
             .upToNextMinor(from: "1.6.0")),
@@ -95,10 +90,10 @@ let package = Package(
         module("Core/Primitives", ["CXXHash", "CIntrinsics"]),
         // Rank 2
         module("Core/MemcacheProtocol", ["Primitives", "CIntrinsics"]),
-        module("Core/Storage", ["Primitives", "CIntrinsics", algorithms]),
-        module("Core/HotKeys", ["Primitives", algorithms]),
-        module("Core/Placement", ["Primitives", "CXXHash", algorithms]),
-        module("Core/SWIM", ["Primitives", algorithms]),
+        module("Core/Storage", ["Primitives", "CIntrinsics"]),
+        module("Core/HotKeys", ["Primitives"]),
+        module("Core/Placement", ["Primitives", "CXXHash"]),
+        module("Core/SWIM", ["Primitives"]),
         module("Core/Coherence", ["Primitives", "CIntrinsics", "CNear"]),
         module("Core/Raft", ["Primitives"]),
         module("Core/NearRegion", ["Primitives", "CNear"]),
@@ -112,7 +107,7 @@ let package = Package(
                 "Primitives", "MemcacheProtocol", "Storage", "Coherence", "NearRegion", "Placement",
                 "Handover",
             ]),
-        module("Core/ControlPlane", ["Primitives", "Placement", "SWIM", "Raft", algorithms]),
+        module("Core/ControlPlane", ["Primitives", "Placement", "SWIM", "Raft"]),
         module("Core/ClientLearning", ["Primitives", "Placement"]),
         module("Node/TLS", ["COpenSSL", "TextFiles"]),
         // Rank 4
@@ -120,7 +115,7 @@ let package = Package(
             "Core/Routing",
             [
                 "Primitives", "MemcacheProtocol", "Storage", "Placement", "Coherence", "DataPlane",
-                "NearRegion", algorithms,
+                "NearRegion",
             ]),
         // Rank 5
         module(
@@ -162,8 +157,8 @@ let package = Package(
             "Tools/Console",
             [
                 "ToolClient", "LoadGenerator", "Primitives", "HotKeys", "TLS", "TextFiles",
-                "CLinux", algorithms,
-            ]),
+                "CLinux",
+            ], settings: unoptimised),
         module(
             "Node/CacheNode",
             [
@@ -189,7 +184,7 @@ let package = Package(
                 + ["tools", "charts", "hotkeys", "usage", "nodes", "page"].map {
                     .embedInCode("Dashboard/\($0).js")
                 },
-            swiftSettings: unoptimised),
+            swiftSettings: strict + unoptimised),
         module("Node/KilnNode", ["CacheNode", "NodeTransport", "NodeViews", logging]),
         // Rank 9
         .executableTarget(
@@ -199,7 +194,7 @@ let package = Package(
                 "Console", "HotKeys", "Placement", "Routing", "TLS", "TextFiles", "CLinux",
                 "Migration", "ToolClient", argumentParser,
                 logging,
-            ], path: "Sources/Tools/kiln", swiftSettings: unoptimised),
+            ], path: "Sources/Tools/kiln", swiftSettings: strict + unoptimised),
         // Benchmarks
         .executableTarget(
             name: "kiln-micro",
@@ -236,7 +231,7 @@ let package = Package(
                 "LoadGenerator", "Migration", "ToolClient",
             ],
             path: "Tests/Fuzz", exclude: ["Corpus", "RequestParser.dict"],
-            swiftSettings: unoptimised),
+            swiftSettings: strict + unoptimised),
         tests("HotKeysTests", ["HotKeys", "Primitives"]),
         tests("PlacementTests", ["Placement", "Primitives", "SchemaChecks"], exclude: ["Golden"]),
         tests(

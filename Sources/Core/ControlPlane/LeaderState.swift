@@ -1,6 +1,5 @@
 // The leader's record of serve leases, including any that an earlier leader may have granted.
 
-import Algorithms
 import Placement
 import Primitives
 

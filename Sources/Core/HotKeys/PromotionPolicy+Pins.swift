@@ -1,6 +1,6 @@
 // Pinned keys, which an operator has asked to be copied regardless of their traffic.
 
-import Algorithms
+import Primitives
 
 extension PromotionPolicy {
     /// A key that is copied at an operator's request.

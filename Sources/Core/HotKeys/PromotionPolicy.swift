@@ -1,7 +1,7 @@
 // Decides which keys are copied to other nodes. Two thresholds and two delays provide hysteresis,
 // so that brief changes in traffic are ignored.
 
-import Algorithms
+import Primitives
 
 /// A pure state machine that decides from request rates which keys are hot.
 ///

@@ -1,5 +1,4 @@
 // Computes a topology's arcs once, for use by routing tables, plans and topology changes.
-import Algorithms
 import Primitives
 
 /// The sorted list of a topology's arcs, with their owners and replicas.

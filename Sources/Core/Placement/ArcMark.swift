@@ -1,6 +1,6 @@
 // Identifies arcs in a way that stays valid from one routing table to the next.
 
-import Algorithms
+import Primitives
 
 /// The position or key that delimits an arc and identifies it.
 ///

@@ -1,6 +1,5 @@
 // Tests whether a key belongs to a set of arcs. During a hand-off, this runs for every key that is
 // changed or scanned.
-import Algorithms
 public import Primitives
 
 /// The set of all keys in a list of arcs.

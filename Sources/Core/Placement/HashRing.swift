@@ -6,7 +6,6 @@
 // joins, it takes parts of other nodes' arcs. No key moves between two nodes that stay. Using many
 // points per node evens out the shares: with 160 points they differ by about 8 %.
 
-import Algorithms
 import Primitives
 
 /// The sorted ring points of all members that own keys.

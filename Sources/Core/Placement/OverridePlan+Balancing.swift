@@ -10,7 +10,7 @@
 // size. Key ranges cannot be cut here, so instead the best-fitting range of the most loaded node
 // moves to the least loaded node for as long as that improves the balance.
 
-import Algorithms
+import Primitives
 
 extension OverridePlan {
     /// Moves as little load as possible to bring every member's load within `bounds`.

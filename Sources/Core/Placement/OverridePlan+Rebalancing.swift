@@ -1,5 +1,4 @@
 // Operations on plans and arcs that the rebalancer needs.
-import Algorithms
 public import Primitives
 
 extension OverridePlan {
@@ -13,7 +12,7 @@ extension OverridePlan {
     /// Only those members can still have the arcs' items. `members` are the future members.
     public init(returning topology: Topology, members: [Member]) throws(PlacementError) {
         let cuts = topology.previousOwners.flatMap { $0.holdings.flatMap(\.arc.marks) }
-        try self.init(topology, members: members, cuts: Array(cuts.sorted().uniqued()))
+        try self.init(topology, members: members, cuts: cuts.sorted().uniqued())
         for former in topology.previousOwners {
             guard let owner = self.topology.memberIndex(of: former.id),
                 self.topology.members[owner].weight > 0

@@ -3,7 +3,7 @@
 // An application's keys tend to share a prefix. A lookup therefore compares the common prefix of
 // all boundaries once, and the search compares only the next 8 bytes, as one integer. A boundary is
 // compared in full only if those 8 bytes are equal too.
-internal import Algorithms
+internal import Primitives
 
 /// The boundaries between ranges of keys.
 ///

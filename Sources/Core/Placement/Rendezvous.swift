@@ -26,9 +26,9 @@ public enum Rendezvous {
     ) -> [Int] {
         let members = topology.members
         let others = members.indices.filter { $0 != owner && !banned.contains(members[$0].id) }
-        let draws = others.filter { members[$0].weight > 0 }
-            .map { (index: $0, draw: draw(hash, members[$0].id)) }
-            .sorted { $0.draw != $1.draw ? $0.draw > $1.draw : $0.index < $1.index }
+        let owners = others.filter { members[$0].weight > 0 }
+        var draws = owners.map { (index: $0, draw: draw(hash, members[$0].id)) }
+        draws.sort { $0.draw != $1.draw ? $0.draw > $1.draw : $0.index < $1.index }
         var zones = [members[owner].zone]
         var (first, later): ([Int], [Int]) = ([], [])
         for (index, _) in draws {

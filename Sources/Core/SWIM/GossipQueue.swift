@@ -1,7 +1,6 @@
 // The queue of updates to gossip, with the number of times each has been sent (DSN 2002, section
 // 4.1).
 
-import Algorithms
 import Primitives
 
 /// The queue of members whose latest state has yet to be gossiped.

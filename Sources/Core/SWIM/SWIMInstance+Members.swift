@@ -1,6 +1,5 @@
 // The member table, and the bookkeeping for every change to it.
 
-import Algorithms
 public import Primitives
 
 extension SWIMInstance {

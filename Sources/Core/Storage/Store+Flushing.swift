@@ -3,7 +3,6 @@
 // Versions only rise, so an item at or above ``Store/floor`` is unaffected and needs no prefix
 // lookup. Once a sweep has covered the whole index, no flushed item remains: the floor drops back,
 // and the flush is forgotten.
-import Algorithms
 public import Primitives
 
 /// A sweep for items under flushed prefixes.

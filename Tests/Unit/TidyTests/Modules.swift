@@ -27,7 +27,7 @@ enum Modules {
     static let haveThreads = ["NodeTransport", "NodeControl", "NodeMemory", "CacheNode"]
 
     /// Shims and libraries without a system call or state, which pure modules may import.
-    static let pureHelpers = ["Algorithms", "CIntrinsics", "CNear", "CXXHash", "DequeModule"]
+    static let pureHelpers = ["CIntrinsics", "CNear", "CXXHash", "DequeModule"]
 
     /// The outside modules that each impure module may import, besides the standard library.
     static let outsideImports: [String: [String]] = [
@@ -38,10 +38,8 @@ enum Modules {
         "CacheNode": ["Glibc", "Logging", "Synchronization"],
         "TLS": ["Glibc"],
         "TextFiles": ["Glibc", "Synchronization"],
-        "LoadGenerator": ["Algorithms", "DequeModule", "Glibc", "Histogram", "Synchronization"],
-        "Console": [
-            "Algorithms", "FoundationEssentials", "Glibc", "Histogram", "Synchronization",
-        ],
+        "LoadGenerator": ["DequeModule", "Glibc", "Histogram", "Synchronization"],
+        "Console": ["FoundationEssentials", "Glibc", "Histogram", "Synchronization"],
         "ToolClient": ["Glibc"],
         "Migration": ["Glibc"],
         "Admin": ["Glibc", "Logging", "NIOCore", "NIOHTTP1", "NIOPosix", "Synchronization"],

@@ -145,10 +145,12 @@ extension ClientRule {
         guard isRingLike else {
             var counts = [Int](repeating: 0, count: Int(bucketCount) * width)
             for (bucket, label) in zip(buckets, labels) { counts[Int(bucket) * width + label] += 1 }
-            let winners = stride(from: 0, to: counts.count, by: max(1, width)).map { row in
-                (0..<width).max { counts[row + $0] < counts[row + $1] }
-                    .flatMap { counts[row + $0] > 1 ? $0 : nil }
+            func winner(inRowAt start: Int) -> Int? {
+                let row = counts[start..<start + width]
+                guard let most = row.max(), most > 1 else { return nil }
+                return row.firstIndex(of: most).map { $0 - start }
             }
+            let winners = stride(from: 0, to: counts.count, by: max(1, width)).map(winner)
             return zip(buckets, labels).map { winners[Int($0)] == $1 }
         }
         let sorted = buckets.indices.map { buckets[$0] << 32 | UInt64($0) }.sorted()

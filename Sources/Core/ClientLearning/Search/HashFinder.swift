@@ -129,9 +129,9 @@ public struct HashFinder {
         }
         // A prefix that all these keys share still counts, because the empty prefix also covers
         // other keys.
-        let ranked = found.filter { $0.parent.isEmpty || counts[$0.prefix] != counts[$0.parent] }
-            .map { (prefix: $0.prefix, count: counts[$0.prefix] ?? 0) }
-            .filter { $0.count >= leastKeys / 2 }.sorted { $0.count > $1.count }
+        let distinct = found.filter { $0.parent.isEmpty || counts[$0.prefix] != counts[$0.parent] }
+        let counted = distinct.map { (prefix: $0.prefix, count: counts[$0.prefix] ?? 0) }
+        let ranked = counted.filter { $0.count >= leastKeys / 2 }.sorted { $0.count > $1.count }
         return ranked.prefix(prefixLimit).map(\.prefix)
     }
 

@@ -4,7 +4,6 @@
 //
 // A flush stays in the list while any node may still hold or receive an item that it invalidated.
 
-import Algorithms
 import Placement
 public import Primitives
 

@@ -6,7 +6,6 @@
 // that gives its name and the index of its last grant or renewal (`stamp`). The entry has no effect
 // if the stamp has changed in the meantime.
 
-import Algorithms
 import Primitives
 
 /// A lock that is held.

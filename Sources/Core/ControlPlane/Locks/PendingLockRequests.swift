@@ -1,6 +1,5 @@
 // The unanswered lock requests of a node's own clients.
 
-import Algorithms
 import Primitives
 
 /// An unanswered lock request from one of this node's clients.

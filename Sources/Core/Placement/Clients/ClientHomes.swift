@@ -1,5 +1,4 @@
 // Records at which member the clients ask for each stretch of the ring.
-import Algorithms
 public import Primitives
 
 /// The members at which clients ask for keys, by ring position under a ``PositionFunction``.

@@ -1,5 +1,4 @@
 // The rows or the columns of a crossing.
-import Algorithms
 import Primitives
 
 /// A fixed division of the ring's positions among members, with a number for each part.
@@ -38,7 +37,7 @@ struct Lanes: Sendable {
         }
         stretches = all.indices.filter { $0 == all.count - 1 || all[$0].lane != all[$0 + 1].lane }
             .map { all[$0] }
-        lanes = Array(stretches.map(\.lane).uniqued())
+        lanes = stretches.map(\.lane).uniqued()
         let places = Dictionary(uniqueKeysWithValues: zip(lanes, Int32(0)...))
         numbers = stretches.compactMap { places[$0.lane] }
         index = PointIndex(stretches.map(\.last))

@@ -1,6 +1,5 @@
 // The state of an open link: its requests in flight, indexed by request number, and what is known
 // about the peer.
-internal import Algorithms
 internal import Coherence
 internal import Placement
 internal import Primitives

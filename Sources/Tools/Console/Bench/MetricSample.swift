@@ -1,5 +1,5 @@
 // The metrics of a comparison, and the data for resampling them.
-import Algorithms
+import Primitives
 import LoadGenerator
 
 /// A metric by which two reports are compared.
