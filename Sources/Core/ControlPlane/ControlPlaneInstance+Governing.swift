@@ -145,9 +145,6 @@ extension ControlPlaneInstance {
 
     /// Returns a command to add a node, or to update one whose metadata has changed.
     private func arrival(_ topology: Topology, ofNear: Bool, at now: Instant) -> Command? {
-        guard leaving == nil || !topology.members.contains(where: { $0.id == id }) else {
-            return nil
-        }
         // Only a node with the latest table gets a lease, so new near nodes wait while an
         // owner is late in renewing its lease.
         let admitsNew = !ofNear || !isOwnersLeaseEnding(topology, at: now)
@@ -223,7 +220,7 @@ extension ControlPlaneInstance {
 
     /// Returns true if a node is ready to be added to the routing table.
     func mayArrive(_ known: SWIMInstance.Member, at now: Instant) -> Bool {
-        if known.id == id { return leaving == nil }
+        if known.id == id { return leaving == nil || mustArriveToLeave }
         if hasDeparted(known.id) || isTooOld(known) { return false }
         if leaderState?.restarts.succession(of: known.id, by: known.bootID, at: now) != nil {
             return true

@@ -142,6 +142,8 @@ struct Leaving: Sendable {
     var limit = Instant(nanoseconds: .min)
     /// The time until which the node waits for the others to stop too.
     var lingersUntil = Instant(nanoseconds: .min)
+    /// The time until which the last owner waits for a drained member to take keys again.
+    var undrainsUntil = Instant(nanoseconds: .min)
     /// The deadline for this step.
     var deadline: Instant
     /// The time of the next retry.

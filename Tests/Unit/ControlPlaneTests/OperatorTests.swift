@@ -51,6 +51,45 @@ import Testing
         #expect(weights.reduce(0, +) > 0)
     }
 
+    @Test(
+        "a drained node takes the keys and the vote when the last owner stops",
+        arguments: [false, true])
+    func succeedsTheLastOwner(isPaused: Bool) throws {
+        var cluster = try TestNodes.cluster(["a", "b"])
+        cluster.run(milliseconds: 6_000)
+        let drain = OperatorOverrides.Drain(Member.id(ofName: "b"), bootID: 1)
+        cluster.step(.request(.steer(.drain(drain)), ticket: 1), on: "a")
+        cluster.run(milliseconds: 1_000)
+        if isPaused { cluster.step(.request(.steer(.pause), ticket: 2), on: "a") }
+        try #require(cluster["a"].instance.topology?.members.map(\.weight) == [1, 0])
+        cluster.step(.leave, on: "a")
+        for _ in 0..<300 where !cluster["a"].hasLeft { cluster.run(milliseconds: 10) }
+        try #require(cluster["a"].hasLeft)
+        cluster.nodes["a"] = nil
+        cluster.run(milliseconds: 3_000)
+        let topology = try #require(cluster["b"].instance.topology)
+        #expect(topology.members.map(\.weight) == [1] && cluster.leader == "b")
+        #expect(cluster.mayServe("b", since: topology.epoch))
+    }
+
+    @Test("a leader that is stopped just after the cluster's restart still admits its members")
+    func admitsWhileLeaving() throws {
+        var cluster = try formed()
+        let identifier = cluster["a"].instance.identity.cluster
+        let seeds = Self.names.map { SWIMInstance.Address("\($0):21211") }
+        for name in Self.names {
+            try cluster.start(name, .join(seeds), bootID: 2, cluster: identifier)
+        }
+        for _ in 0..<5_000 where cluster.leader == nil { cluster.run(milliseconds: 1) }
+        let leader = try #require(cluster.leader)
+        cluster.step(.leave, on: leader)
+        cluster.run(milliseconds: 3_000)
+        for name in Self.names where name != leader {
+            #expect(cluster[name].instance.topology?.members.allSatisfy { $0.bootID == 2 } == true)
+            #expect(cluster.mayServe(name, since: 0))
+        }
+    }
+
     @Test("a node that hears of its own death serves nothing before it has a new lease")
     func heedsItsObituary() throws {
         var cluster = try formed()

@@ -11,12 +11,24 @@ extension ControlPlaneInstance {
     /// True while the node is leaving the cluster.
     public var isLeaving: Bool { leaving != nil }
 
+    /// True if the table still lists the previous process of this leaving node.
+    ///
+    /// No process serves that member's keys, or can hand them off, until this one is admitted.
+    var mustArriveToLeave: Bool {
+        guard leaving?.step == .items, let topology = state.topology else { return false }
+        return topology.members.contains { $0.id == id && $0.bootID < identity.bootID }
+    }
+
+    /// The longest wait for a drained member to get its weight back.
+    private static let undrainTimeout = Duration.seconds(2)
+
     mutating func leave(at now: Instant, _ effects: inout [Effect]) {
         guard leaving == nil else { return }
         let time = settings.stop.drainMilliseconds
         leaving = Leaving(
             limit: now.advanced(by: .milliseconds(time.upperBound)),
             lingersUntil: now.advanced(by: .milliseconds(settings.stop.lingerMilliseconds)),
+            undrainsUntil: now.advanced(by: Self.undrainTimeout),
             deadline: now.advanced(by: .milliseconds(time.lowerBound)), tryAt: now)
         continueLeaving(at: now, &effects)
     }
@@ -40,6 +52,12 @@ extension ControlPlaneInstance {
             self.leaving?.deadline = min(end, leaving.limit)
         }
         guard let leaving else { return }
+        // The table is outdated until the log is replayed, which follows an election at once.
+        let isReplaying = raft.leader != nil && appliedIndex < history?.end ?? 0
+        if isReplaying && now < leaving.deadline { return }
+        if now < leaving.undrainsUntil, let member = drainedSuccessor {
+            return proposeToLeave(.steer(.keep(member)), at: now, &effects)
+        }
         let mayHandOff = !state.operatorOverrides.isPaused && now < leaving.deadline
         guard let topology = state.topology, settings.movesItems,
             mayHandOff || now < leaving.lingersUntil,
@@ -65,13 +83,32 @@ extension ControlPlaneInstance {
             self.leaving?.step = .membership
             return effects.append(.left)
         }
-        guard !state.operatorOverrides.isDraining(id, bootID: identity.bootID),
-            now >= leaving.tryAt,
+        guard !state.operatorOverrides.isDraining(id, bootID: identity.bootID) else { return }
+        proposeToLeave(.steer(.drain(.init(id, bootID: identity.bootID))), at: now, &effects)
+    }
+
+    /// A drained member that must take keys again, because this node is the last live owner.
+    private var drainedSuccessor: NodeID? {
+        guard let topology = state.topology, topology.owns(id), !isAnotherOwnerLive else {
+            return nil
+        }
+        let successor = topology.members.first { member in
+            guard let known = swim.member(member.id), member.id != id else { return false }
+            let weight = state.operatorOverrides.weight(of: member.id) ?? Int(known.metadata.weight)
+            return weight > 0 && known.status == .alive && known.bootID == member.bootID
+        }
+        return successor?.id
+    }
+
+    /// Proposes a step of the departure, unless the last one is in flight or was just refused.
+    private mutating func proposeToLeave(
+        _ command: Command, at now: Instant, _ effects: inout [Effect]
+    ) {
+        guard let leaving, now >= leaving.tryAt,
             !pending.contains(where: { $0.purpose == .leaving })
         else { return }
         self.leaving?.tryAt = now.advanced(by: .milliseconds(100))
-        propose(
-            .steer(.drain(.init(id, bootID: identity.bootID))), for: .leaving, at: now, &effects)
+        propose(command, for: .leaving, at: now, &effects)
     }
 
     private mutating func leaveTable(at now: Instant, _ effects: inout [Effect]) {
@@ -85,12 +122,8 @@ extension ControlPlaneInstance {
             self.leaving?.step = .consensus
             return leaveConsensus(at: now, &effects)
         }
-        guard now >= leaving.tryAt,
-            !pending.contains(where: { $0.purpose == .leaving })
-        else { return }
-        self.leaving?.tryAt = now.advanced(by: .milliseconds(100))
         let bootID = topology.members[index].bootID
-        propose(.remove(id, bootID: bootID, .left), for: .leaving, at: now, &effects)
+        proposeToLeave(.remove(id, bootID: bootID, .left), at: now, &effects)
     }
 
     private mutating func leaveConsensus(at now: Instant, _ effects: inout [Effect]) {
