@@ -235,9 +235,22 @@ extension ControlPlaneInstance {
             commitIndex: raft.commitIndex, spreadFlush: spreadFlush,
             sweptFlush: leaderState?.sweptFlush(state.flushes.newest, of: topology) ?? 0,
             latestFlush: state.flushes.newest,
-            isRestartNoted: request.restart == .preparing && !isGoverning)
+            isRestartNoted: request.restart == .preparing && !isGoverning
+                && areFlushesQuick(topology, at: now))
         guard asker != id else { return receive(response, at: now, &effects) }
         send(.leaseResponse(response), to: asker, &effects)
+    }
+
+    /// Returns false while a flush would have to wait for a lease to expire.
+    ///
+    /// That is so after an election, and after a member has gone. A restart in place must not begin
+    /// then, because it would hold all its clients for that flush and then close the flush's own.
+    private func areFlushesQuick(_ topology: Topology, at now: Instant) -> Bool {
+        guard let leaderState, now >= leaderState.earlierLeasesEnd else { return false }
+        return leaderState.entries.allSatisfy { holder in
+            let isAlive = holder.id == id || swim.member(holder.id)?.status == .alive
+            return now >= holder.end || isAlive && topology.memberIndex(of: holder.id) != nil
+        }
     }
 
     /// Returns true if the requesting process is in the latest routing table, has installed that

@@ -24,7 +24,7 @@ import Testing
     /// Runs a node up to the end of its process, and returns its record as the successor reads it.
     private func stop(_ name: String, in cluster: inout TestNodes) throws -> Succession {
         cluster.step(.restart(.prepare), on: name)
-        for _ in 0..<200 where !cluster[name].restarts.contains(.prepared) {
+        for _ in 0..<2_200 where !cluster[name].restarts.contains(.prepared) {
             cluster.run(milliseconds: 1)
         }
         cluster.step(.restart(.stop), on: name)
@@ -69,6 +69,28 @@ import Testing
         try #require(cluster.leader == "a")
         let record = try stop("a", in: &cluster)
         #expect(cluster.leader != nil && record.leader == cluster.leader.map(Member.id(ofName:)))
+    }
+
+    /// A flush takes up to a lease after an election, and after a member has left.
+    @Test(arguments: [("a", nil), ("b", "d")] as [(String, String?)])
+    func aNodeIsPreparedOnlyOnceFlushesAreQuick(name: String, leaver: String?) throws {
+        var cluster = try cluster(["a", "b", "c", "d"])
+        if let leaver {
+            cluster.step(.leave, on: leaver)
+            for _ in 0..<3_000 where !cluster[leaver].hasLeft { cluster.run(milliseconds: 1) }
+            cluster.nodes[leaver] = nil
+        }
+        cluster.step(.restart(.prepare), on: name)
+        for _ in 0..<2_500 where !cluster[name: name, endsWith: .prepared] {
+            cluster.run(milliseconds: 1)
+        }
+        try #require(cluster[name: name, endsWith: .prepared])
+        cluster.step(.request(.flushPrefix([1]), ticket: 1), on: name)
+        cluster.run(milliseconds: 200)
+        guard case .done? = cluster[name].answers[1] else {
+            Issue.record("the flush has not completed")
+            return
+        }
     }
 
     @Test func theLeaseIsGivenBackOnlyAfterTheLoopsHaveStopped() throws {

@@ -1,7 +1,7 @@
 // A control plane's part in a restart in place of its own node.
 //
 // 1. While it still serves, the node hands leadership over and tells the leader. Its hand-offs come
-//    to rest, and its event loops end all copies.
+//    to rest, flushes are quick again, and its event loops end all copies.
 // 2. Once its clients are no longer read, the other nodes hold their requests back.
 // 3. It drops its lease, and gives it back only after every event loop has stopped serving.
 // 4. The successor repeats that the lease was given back, so any leader can admit it at once. After
