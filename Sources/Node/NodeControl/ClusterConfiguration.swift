@@ -39,6 +39,8 @@ public struct ClusterConfiguration: Equatable, Sendable {
     public var drainSeconds = 10
     /// True if `--drain-timeout` was given, so that no service manager extends it.
     public var hasDrainTimeout = false
+    /// The clients that get the first bytes of a late reply early (`--partial-replies`).
+    public var partialReplies = PartialReplies.unix
     /// True if the items are in a file after a stop.
     package var keepsItems = false
 

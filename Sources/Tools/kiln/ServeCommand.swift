@@ -1,5 +1,6 @@
 public import ArgumentParser
 internal import CacheNode
+public import NodeControl
 import NodeTransport
 import NodeViews
 public import Routing
@@ -38,6 +39,7 @@ struct ServeCommand: ParsableCommand {
         hotKeys.apply(to: &node)
         fills.apply(to: &node)
         node.cluster = try cluster.configuration
+        if let clients = network.partialReplies { node.cluster?.partialReplies = clients }
         try survival.apply(to: &node)
         if node.cluster == nil && node.unixSocketPath != nil { node.listen = [] }
         process.apply(to: &node)
@@ -116,6 +118,14 @@ struct NetworkOptions: ParsableArguments {
             "Client protocol: ascii, binary, or auto to detect it for each connection."
                 + " (default: auto)", valueName: "name"))
     var clientProtocol: ClientProtocol?
+
+    @Option(
+        help: ArgumentHelp(
+            "Which clients get the first bytes of a reply early while their write waits for a"
+                + " lost node, so that they do not time out. off: none; unix: those of the Unix"
+                + " socket; on: all. Some libraries take these bytes for the whole reply."
+                + " (default: unix)", valueName: "clients"))
+    var partialReplies: PartialReplies?
 
     func validate() throws {
         guard let udpPort, udpPort != 0 else { return }
@@ -197,6 +207,7 @@ struct LimitOptions: ParsableArguments {
     }
 }
 
+extension PartialReplies: ExpressibleByArgument {}
 extension HotKeysMode: ExpressibleByArgument {}
 extension ReadBalance: ExpressibleByArgument {}
 

@@ -24,7 +24,7 @@ def paused(node: Node) -> Iterator[None]:
 @pytest.fixture(scope="module")
 def lone_owner() -> Iterator[Cluster]:
     """An owner that is never replaced, and a node that forwards to it."""
-    with Cluster([1, 0], "--voters", "1") as cluster:
+    with Cluster([1, 0], "--voters", "1", "--partial-replies", "on") as cluster:
         yield cluster
 
 

@@ -145,9 +145,11 @@ final class Bench {
 
     // MARK: Clients
 
-    func connect(isPeer: Bool = false) -> ConnectionNumber {
+    func connect(isPeer: Bool = false, takesPartialReplies: Bool = false) -> ConnectionNumber {
         clients += 1
-        return router.replies.connect(clients, isPeer: isPeer)
+        guard takesPartialReplies else { return router.replies.connect(clients, isPeer: isPeer) }
+        var connection = RoutedConnection(clients, takesPartialReplies: true)
+        return router.queue(of: &connection)
     }
 
     /// Sends a client's command to a member.

@@ -18,7 +18,7 @@ import Testing
         try after.install(members: [0, 2])
         let keys = (0..<1_000).map { "key-\($0)" }
         key = try #require(keys.first { bench.owner(of: $0) == 1 && after.owner(of: $0) == 2 })
-        (self.bench, client) = (bench, bench.connect())
+        (self.bench, client) = (bench, bench.connect(takesPartialReplies: true))
     }
 
     /// Lets time pass in short turns; the members in `awake` answer probes.
@@ -202,11 +202,11 @@ import Testing
         pass(780)
         #expect(bench.take(client) == "")
         pass(60)
-        #expect(bench.take(client) == "N")
+        #expect(bench.take(client) == "NO")
         pass(3_800)
         try bench.install(members: [0, 2])
         let request = try next(2)
-        #expect(parts(request).line == "md \(key) W" && bench.take(client) == "OT_FOUN")
+        #expect(parts(request).line == "md \(key) W" && bench.take(client) == "T_FOUN")
         reply(2, request, "HD\r\n")
         bench.turn()
         #expect(bench.take(client) == "D\r\n")
@@ -347,7 +347,7 @@ import Testing
         let request = try next(2)
         let beginning = bench.take(client)
         #expect(
-            beginning.count == (words[0] == "add" ? 0 : 4)
+            beginning.count == ["add": 0, "set": 4, "delete": 5][words[0]]
                 && (1_000..<1_060).contains(parts(request).age + 30))
         reply(2, request, "NF\r\n")
         bench.turn()
@@ -437,10 +437,10 @@ import Testing
         let request = try #require(bench.requests(1).first)
         bench.refuse(1, Bench.Request(identifier: request.identifier, text: ""), .expired)
         let delete = try next(1)
-        #expect(bench.take(client) == "ST")
+        #expect(bench.take(client) == "STO")
         reply(1, delete, "HD\r\n")
         bench.turn()
-        #expect(bench.take(client) == "ORED\r\n")
+        #expect(bench.take(client) == "RED\r\n")
     }
 
     @Test(arguments: [BinaryOpcode.set, .delete])
@@ -462,9 +462,34 @@ import Testing
         )
     }
 
+    @Test func theFirstPieceHasTwoBytesAndNoGapReachesASecond() {
+        bench.forward(set, of: client, to: 1)
+        var pieces: [String] = []
+        for step in 1...350 {
+            pass(10)
+            if case let piece = bench.take(client), !piece.isEmpty {
+                pieces.append("\(piece) \(step / 10)")
+            }
+        }
+        // The times are in tenths of a second.
+        #expect(pieces == ["ST 4", "O 8", "R 16", "E 25"])
+    }
+
+    @Test(arguments: [("set KEY 0 0 1\r\nx", "STORED"), ("delete KEY", "NOT_FOUND")])
+    func otherClientsGetOnlyWholeReplies(command: String, answer: String) throws {
+        let client = bench.connect()
+        bench.forward(command.replacing("KEY", with: key) + "\r\n", of: client, to: 1)
+        pass(3_000)
+        #expect(bench.take(client) == "")
+        try bench.install(members: [0, 2])
+        reply(2, try next(2), "NF\r\n")
+        bench.turn()
+        #expect(bench.take(client) == answer + "\r\n")
+    }
+
     @Test func noReplyBeginsEarlyWithoutSoftAnswers() throws {
         let bench = try Bench()
-        let client = bench.connect()
+        let client = bench.connect(takesPartialReplies: true)
         bench.forward(set, of: client, to: 1)
         for _ in 0..<95 { bench.pass(milliseconds: 10) }
         #expect(bench.take(client) == "")
@@ -511,7 +536,8 @@ import Testing
     // MARK: Limits
 
     @Test func afterFiveSecondsWritesGetErrors() {
-        let (deleter, writer) = (bench.connect(), bench.connect())
+        let deleter = bench.connect(takesPartialReplies: true)
+        let writer = bench.connect(takesPartialReplies: true)
         bench.forward(set, of: writer, to: 1)
         bench.close(1)
         bench.forward("delete other\r\n", of: deleter, to: 1)

@@ -10,15 +10,18 @@ public struct RoutedConnection: Sendable {
     let client: UInt
     /// True if the connection is a link from another node.
     public let isPeer: Bool
+    /// True if the client may get the first bytes of a late reply early.
+    let takesPartialReplies: Bool
     /// The number of the connection's reply queue, or nil if it has none.
     public internal(set) var queue: ConnectionNumber?
     /// The time at which the event loop last received bytes from the connection.
     public var lastInput = Instant(nanoseconds: .max / 2)
 
     /// Creates the handle of a new connection, which the event loop identifies by `client`.
-    public init(_ client: UInt, isPeer: Bool = false) {
+    public init(_ client: UInt, isPeer: Bool = false, takesPartialReplies: Bool = false) {
         self.client = client
         self.isPeer = isPeer
+        self.takesPartialReplies = takesPartialReplies
     }
 
     /// Returns true if the client has been silent for long enough to have timed out.

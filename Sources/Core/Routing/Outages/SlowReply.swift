@@ -1,24 +1,38 @@
 // Keeps the client of a waiting write from timing out, by sending the reply's first bytes early.
 //
 // Most clients' timeouts apply to each read of the socket, and a client with one address gives up
-// the whole cache after a timeout. An incomplete reply acknowledges nothing. If the write ends with
-// a reply that begins otherwise, its connection is closed.
+// the whole cache after a timeout. If the write ends with a reply that begins otherwise, its
+// connection is closed.
+//
+// Some libraries take the first bytes for the whole reply, so a connection gets them only if
+// `RoutedConnection.takesPartialReplies` says so.
 internal import MemcacheProtocol
 internal import Primitives
 
-/// The beginning of a reply, which is sent one byte at a time.
+/// The beginning of a reply, which is sent in small pieces.
 struct SlowReply: Sendable {
     /// The text replies that are known before their write has ended.
     enum Word: String {
         case stored = "STORED"
         case notFound = "NOT_FOUND"
-        /// `STORED` or `SERVER_ERROR`, of which only the first byte is known.
-        case storedOrError = "S?"
     }
 
-    /// The time between bytes, which stays below MediaWiki's timeout of 0.5 s.
+    /// The state of a connection's first pending reply.
+    enum State {
+        /// The connection gets only whole replies.
+        case off
+        /// No byte of the reply has been sent.
+        case waiting
+        case begun(SlowReply)
+
+        var hasBegun: Bool { if case .begun = self { true } else { false } }
+    }
+
+    /// The size of the first piece; Perl's Cache::Memcached takes a single byte for a whole reply.
+    private static let firstPieceBytes = 2
+    /// The time between pieces, which stays below MediaWiki's timeout of 0.5 s.
     private static let interval = Duration.milliseconds(420)
-    /// The time before the last early byte, which gives clients with a timeout of 1 s more time.
+    /// The time before each of the last two bytes, which clients with a timeout of 1 s survive.
     private static let lastInterval = Duration.milliseconds(850)
 
     private let beginning: [UInt8]
@@ -40,12 +54,13 @@ struct SlowReply: Sendable {
         due = began.advanced(by: Self.interval)
     }
 
-    /// Returns the next byte if it is due.
-    mutating func nextByte(at now: Instant) -> UInt8? {
+    /// Returns the next piece if it is due.
+    mutating func nextPiece(at now: Instant) -> ArraySlice<UInt8>? {
         guard sent < beginning.count, now >= due else { return nil }
-        sent += 1
-        due = now.advanced(by: sent == beginning.count - 1 ? Self.lastInterval : Self.interval)
-        return beginning[sent - 1]
+        let start = sent
+        sent = max(Self.firstPieceBytes, sent + 1)
+        due = now.advanced(by: beginning.count - sent <= 2 ? Self.lastInterval : Self.interval)
+        return beginning[start..<sent]
     }
 
     /// Returns the bytes that complete the write's actual reply; nil if it cannot be completed.
@@ -80,11 +95,12 @@ extension Forwarder {
         }
         outages.hasSlowReplies = !writes.isEmpty
         for (request, isLost) in writes where request.failure == .error && outages.isEnabled {
-            let mayFail = doubtful.contains(Slot(request))
             let word: SlowReply.Word? =
-                request.verb == .set
-                ? mayFail ? .storedOrError : .stored
-                : request.verb == .delete && isLost ? .notFound : nil
+                switch request.verb {
+                case .set where !doubtful.contains(Slot(request)): .stored
+                case .delete where isLost: .notFound
+                default: nil
+                }
             guard let queue = replies.connections.find(request.connection),
                 queue.pointee.continueSlowReply(to: request, word: word, at: now)
             else { continue }

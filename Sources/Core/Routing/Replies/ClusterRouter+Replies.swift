@@ -28,6 +28,9 @@ extension ClusterRouter {
         if !isActive { readLease(at: now) }
         isActive = true
         let queue = replies.connect(connection.client, isPeer: connection.isPeer)
+        if connection.takesPartialReplies {
+            replies.connections.find(queue)?.pointee.slowReply = .waiting
+        }
         connection.queue = queue
         return queue
     }

@@ -58,8 +58,8 @@ struct ReplyQueue: ~Copyable {
     var readTurn = ReadWindow.Turn.none
     /// The commands waiting on this node for their keys' copies to be invalidated.
     var deferred: [DeferredCommand] = []
-    /// The first pending reply, if some of its bytes are sent early.
-    private(set) var slowReply: SlowReply?
+    /// The early bytes of the first pending reply.
+    var slowReply = SlowReply.State.off
     /// True if the client has hung up on a waiting write, so that none of its writes is resent.
     var hasGivenUp = false
 
@@ -163,7 +163,7 @@ struct ReplyQueue: ~Copyable {
 
     /// Returns true if the next bytes for the client are those of this reply, as they arrive.
     func isNextToSend(_ number: Int) -> Bool {
-        number == headNumber && !hasReady && !isCut && responses == nil && slowReply == nil
+        number == headNumber && !hasReady && !isCut && responses == nil && !slowReply.hasBegun
     }
 
     /// Sets whether this node or another node will supply a slot's reply.
@@ -232,7 +232,7 @@ struct ReplyQueue: ~Copyable {
     ) {
         let position = position(of: number)
         guard number > headNumber else {
-            if slowReply != nil {
+            if slowReply.hasBegun {
                 var reply: [UInt8] = []
                 compose(&reply)
                 finishSlowReply(with: reply)
@@ -303,28 +303,34 @@ struct ReplyQueue: ~Copyable {
 
     // MARK: Slow replies
 
-    /// Sends the next early byte of a write's reply if that is due, and returns true if it does.
+    /// Sends the next early bytes of a write's reply if they are due, and returns true if it does.
     ///
     /// `word` is the reply that a client of the text protocol is going to get, if that is known.
     mutating func continueSlowReply(
         to request: PendingRequest, word: SlowReply.Word?, at now: Instant
     ) -> Bool {
-        guard request.slot == headNumber, !isDrained, !isCut,
-            var reply = slowReply
-                ?? SlowReply(to: responses?[request.slot]?.head, word, since: request.beganAt),
-            let byte = reply.nextByte(at: now)
-        else { return false }
-        slowReply = reply
-        readyBytes.append(byte)
+        guard request.slot == headNumber, !isDrained, !isCut else { return false }
+        let head = responses?[request.slot]?.head
+        let reply: SlowReply? =
+            switch slowReply {
+            case .off: nil
+            case .waiting: SlowReply(to: head, word, since: request.beganAt)
+            case .begun(let reply): reply
+            }
+        guard var reply, let piece = reply.nextPiece(at: now) else { return false }
+        slowReply = .begun(reply)
+        readyBytes += piece
         return true
     }
 
     /// Returns true if some bytes of a pending reply have been sent.
-    func hasBegun(_ number: Int) -> Bool { slowReply != nil && number == headNumber }
+    func hasBegun(_ number: Int) -> Bool { slowReply.hasBegun && number == headNumber }
 
     @inline(never)
     private mutating func finishSlowReply(with reply: [UInt8]) {
-        guard let rest = slowReply.take()?.rest(of: reply) else { return cut(behind: headNumber) }
+        guard case .begun(let begun) = exchange(&slowReply, with: .waiting),
+            let rest = begun.rest(of: reply)
+        else { return cut(behind: headNumber) }
         readyBytes += rest
     }
 

@@ -58,9 +58,12 @@ struct Connection: ~Copyable {
     /// Creates a connection that will be stored at `address`.
     init(
         at address: ConnectionPointer, descriptor: Int32, number: Int, listener: Int,
-        peer: PeerAddress, node: NodeID?, _ state: consuming ConnectionState
+        peer: PeerAddress, node: NodeID?, takesPartialReplies: Bool,
+        _ state: consuming ConnectionState
     ) {
-        routing = RoutedConnection(UInt(bitPattern: address), isPeer: state.isPeer)
+        routing = RoutedConnection(
+            UInt(bitPattern: address), isPeer: state.isPeer,
+            takesPartialReplies: takesPartialReplies)
         self.descriptor = descriptor
         self.number = number
         self.listener = listener

@@ -165,10 +165,14 @@ struct LoopClients: ~Copyable {
             logsIn: logsIn, startsTLS: isEncrypted,
             trustsLocalUsers: shared.configuration.trustsLocalUsers, at: now.second)
         if hasAccounts && !logsIn { state.offerLogin() }
+        let takesPartialReplies =
+            !isPeer
+            && shared.configuration.cluster?.partialReplies.includesClient(isUnix: peer.isUnix)
+                == true
         connection.initialize(
             to: Connection(
                 at: connection, descriptor: descriptor, number: identifier, listener: listener,
-                peer: peer, node: node?.node, state))
+                peer: peer, node: node?.node, takesPartialReplies: takesPartialReplies, state))
         if let stream = node?.tls, let workspace = encryption.workspace {
             stream.move(to: workspace)
             connection.pointee.tls = stream

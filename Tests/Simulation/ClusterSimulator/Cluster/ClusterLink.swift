@@ -193,9 +193,14 @@ final class ClusterConnection {
         self.machine = machine
         self.bootID = bootID
         self.loop = loop
-        var routing = RoutedConnection(1)
+        var routing = Self.routing(of: client)
         number = router.queue(of: &routing)
         self.routing = routing
+    }
+
+    /// Returns a new handle for a client's connection; one client in three gets only whole replies.
+    static func routing(of client: Int) -> RoutedConnection {
+        RoutedConnection(1, takesPartialReplies: client % 3 != 2)
     }
 
     var isUploading: Bool { upload != nil }

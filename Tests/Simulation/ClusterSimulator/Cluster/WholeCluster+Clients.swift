@@ -156,7 +156,7 @@ extension WholeCluster {
                 try answered(number, operation, bytes, before: later)
             }
         }
-        if !clients[number].input.isEmpty, replies.bytes.count == 1 {
+        if !clients[number].input.isEmpty, replies.bytes.count <= 2 {
             world.coverage.add(.slowReplies)
         }
         if replies.closes { return try hangUp(number) }

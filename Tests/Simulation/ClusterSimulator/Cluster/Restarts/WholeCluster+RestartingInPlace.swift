@@ -336,7 +336,7 @@ extension ClusterLoop {
 
     /// Takes over a connection of the previous process.
     fileprivate func attach(_ connection: ClusterConnection) {
-        connection.routing = RoutedConnection(1)
+        connection.routing = ClusterConnection.routing(of: connection.client)
         connection.number = router.queue(of: &connection.routing)
         connection.bootID = address.bootID
         (connection.isPassedOn, connection.isPaused, connection.readAhead) = (false, false, 0)
