@@ -13,6 +13,8 @@ enum LoopCounter: Int, CaseIterable {
     case rejectedConnections
     /// Successful and failed TLS handshakes.
     case handshakes, handshakeErrors
+    /// Open TLS connections of clients that have written.
+    case encryptedWriters
     /// Login attempts and failed logins.
     case authCommands, authErrors
     /// Bytes received from clients.

@@ -36,7 +36,8 @@ struct RestartCommand: ParsableCommand {
                 let report = try RestartReport.restart(at: server, confirm: confirmation.confirm)
                 return try options.output.show(report)
             }
-            let report = try RollingRestart(at: server) { line throws(ConsoleError) in
+            let report = try RollingRestart(at: server, confirm: confirmation.confirm) {
+                line throws(ConsoleError) in
                 if options.output == .table { try Terminal.write(line) }
             }
             try options.output.show(report)

@@ -1,8 +1,10 @@
 """Members of a cluster that restart in place while clients use them and the other members."""
 
 import json
+import pty
 import re
 import signal
+import subprocess
 import threading
 from contextlib import ExitStack
 
@@ -272,9 +274,17 @@ def test_a_rolling_restart_stops_when_a_closed_writer_makes_the_cluster_forget(a
         tls = ("--tls", "--ca-file", str(authority.certificate))
         command = ("restart", "--all", "--server", cluster.nodes[0].name, *tls)
         done = run_kiln(*command, timeout=120)
-        assert done.returncode == 0, done
+        assert done.returncode == 0 and not done.stderr, done
         for node in cluster.nodes:
             assert stack.enter_context(node.connect()).set(b"k", b"v") == b"STORED"
+        # At a terminal the command asks first.
+        leader, follower = pty.openpty()
+        with open(leader), open(follower) as terminal:
+            streams = {"stdin": terminal, "stdout": terminal, "stderr": subprocess.PIPE}
+            asked = subprocess.run([kiln_binary(), *command], **streams, text=True, timeout=60)
+        assert asked.returncode == 1 and re.search(r"discards the items of n\d, n\d.*--force", asked.stderr), asked
+        assert [node.verb("restart status")["attempt"] for node in cluster.nodes] == [1, 1]
         done = run_kiln(*command, timeout=120)
+        assert done.stderr.startswith("kiln: warning: a restart discards the items of n"), done
         assert done.returncode == 1 and "closed connections and came back without its items" in done.stderr, done
         assert sorted(node.verb("restart status")["items"] for node in cluster.nodes) == ["kept", "lost"]

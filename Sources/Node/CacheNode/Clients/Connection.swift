@@ -80,6 +80,9 @@ struct Connection: ~Copyable {
     @inline(__always)
     var routed: ConnectionNumber? { routing.queue }
 
+    /// True for a client that has written, and that a restart in place would have to close.
+    var isEncryptedWriter: Bool { tls != nil && state.hasWritten && !isPeer }
+
     /// True until the TLS handshake is complete.
     var isHandshaking: Bool { tls?.isReady == false }
 

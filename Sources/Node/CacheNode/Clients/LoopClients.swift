@@ -106,6 +106,14 @@ struct LoopClients: ~Copyable {
         yielded.append(connection)
     }
 
+    /// Records that a client has sent a command that may change an item.
+    @inline(__always)
+    func noteWrite(of connection: ConnectionPointer) {
+        if connection.state.hasWritten { return }
+        connection.state.noteWrite()
+        if connection.pointee.isEncryptedWriter { counters.add(.encryptedWriters, 1) }
+    }
+
     /// Counts buffer growth against the memory limit and shrinks oversized buffers.
     mutating func maintainBuffers(_ router: inout ClusterRouter) {
         let growth = memory.takeGrowth()
@@ -207,6 +215,7 @@ struct LoopClients: ~Copyable {
         guard !connection.state.isClosed else { return }
         // A short connection may never be seen by the review that runs once per second.
         shared.transition.review(connection, shared, at: now.second)
+        if connection.pointee.isEncryptedWriter { counters.add(.encryptedWriters, -1) }
         let unfinished = connection.state.close(reason)
         tap.noteClosed(
             connection.pointee.peer, descriptor: connection.pointee.descriptor,

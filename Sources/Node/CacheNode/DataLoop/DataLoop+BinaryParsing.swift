@@ -129,7 +129,7 @@ extension DataLoop {
         let key = self.bytes(of: batch.commands[slot].key, window)
         let hash = KeyHash(of: key.bytes)
         guard let keyBytes = KeyBytes(key) else { return }
-        if verb != .gets { connection.state.noteWrite() }
+        if verb != .gets { clients.noteWrite(of: connection) }
         let place = router.place(
             batch.commands + slot, key, hash, of: &connection.pointee.routing)
         let lineStart = UInt32(truncatingIfNeeded: windows[window].parsed)

@@ -283,7 +283,9 @@ extension DataLoop {
 
     private mutating func appendKeyed(_ window: Int, _ slot: Int, bytes: Int) {
         guard let (key, hash) = key(of: slot, window), let keyBytes = KeyBytes(key) else { return }
-        if batch.commands[slot].verb != .metaGet { windows[window].connection.state.noteWrite() }
+        if batch.commands[slot].verb != .metaGet {
+            clients.noteWrite(of: windows[window].connection)
+        }
         let place = router.place(
             batch.commands + slot, key, hash, of: &windows[window].connection.pointee.routing)
         guard case .here(let notBefore) = place else {

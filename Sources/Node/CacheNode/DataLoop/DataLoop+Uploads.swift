@@ -16,7 +16,7 @@ extension DataLoop {
         let connection = windows[window].connection
         let isBinary = connection.state.detectedProtocol == .binary
         connection.state.awaitCommand(bytes: bytes)
-        connection.state.noteWrite()
+        clients.noteWrite(of: connection)
         guard let notBefore = router.placeUpload(key, hash) else { return false }
         // Running the batch leaves its commands and decoded keys in place.
         runBatch()

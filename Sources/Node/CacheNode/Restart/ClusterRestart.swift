@@ -65,6 +65,15 @@ struct ClusterRestart {
 }
 
 extension NodeShared {
+    /// True if a restart in place would cost the items now, by closing a TLS client that writes.
+    var wouldRestartDiscardItems: Bool {
+        guard counters.contains(where: { $0[.encryptedWriters] > 0 }) else { return false }
+        guard let cluster else { return configuration.beginsEmpty }
+        guard let topology else { return false }
+        let keys = AddressKeys(of: cluster.member, in: topology)
+        return keys.areForgotten || keys.mayBeListed && cluster.restart.wouldHide
+    }
+
     func askToRestart() {
         if restart.isSupported && !isLeaving.load(ordering: .relaxed) { restart.ask() }
     }

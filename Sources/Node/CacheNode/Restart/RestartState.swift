@@ -56,6 +56,7 @@ extension NodeShared {
     var restartStatus: JSONLine {
         let status = restart.status.withLock { $0 }
         var json = status.json
+        json.add("would_discard", wouldRestartDiscardItems)
         guard status.state == .done else { return json }
         let entries = listeners.map { listener in
             var entry = JSONLine()

@@ -86,7 +86,7 @@ extension LoopCounter {
     var isCount: Bool {
         switch self {
         case .currentConnections, .blockedConnections, .bufferBytes, .acceptsPaused: false
-        case .clientKeyRate, .forwardedKeyRate: false
+        case .clientKeyRate, .forwardedKeyRate, .encryptedWriters: false
         default: !isMaximum
         }
     }

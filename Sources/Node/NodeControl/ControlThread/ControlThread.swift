@@ -177,6 +177,7 @@ final class ControlThread {
         step(.stored(bytes: upkeep.storedBytes))
         if let flush = upkeep.sweptFlush { step(.flushesSwept(through: flush)) }
         following.tend(self)
+        cluster.restart.note(instance.state.addresses.routing)
         replacement.tend(self)
         publishMetrics()
         reportStart()

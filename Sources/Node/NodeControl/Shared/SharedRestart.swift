@@ -56,6 +56,8 @@ package final class SharedRestart: Sendable {
     private let inheritedEpoch = Atomic<UInt64>(0)
     private let isArriving = Atomic<Bool>(false)
     private let keepsItems = Atomic<Bool>(false)
+    /// True if clients are known to use a server list.
+    private let hasServerLists = Atomic(false)
     private let abandonsCluster = Atomic<Bool>(false)
 
     /// Carries out an effect of the control plane, and returns true if that has stopped for good.
@@ -126,6 +128,16 @@ package final class SharedRestart: Sendable {
 
     /// Records the `--after-outage` that is in force when a routing table arrives.
     func note(_ setting: AfterOutage) { keepsItems.store(setting == .keep, ordering: .releasing) }
+
+    /// Records the cluster's verdict on how its clients connect.
+    func note(_ routing: ClientRouting) {
+        hasServerLists.store(routing == .byKey, ordering: .releasing)
+    }
+
+    /// True if an address that reopens would hide its older values.
+    package var wouldHide: Bool {
+        hasServerLists.load(ordering: .acquiring) && !keepsItems.load(ordering: .acquiring)
+    }
 
     /// False if the cluster keeps all items.
     package var mayForget: Bool {

@@ -12,7 +12,7 @@ public struct RestartReport: Report {
         let state, version: String
         let reason, items: String?
         let pauseMs, connections, closedConnections: Int?
-        let late, accounts, flashLost: Bool?
+        let late, accounts, flashLost, wouldDiscard: Bool?
         let executable: String?
         let listeners: [Listener]?
     }
@@ -66,7 +66,24 @@ public struct RestartReport: Report {
                 "a restart may lose the node's items, because its cluster has no majority: "
                     + printable(remedy))
         }
+        if try wouldDiscardItems(&client, server) {
+            try confirm(discardWarning(of: printable(server.description)))
+        }
         return try follow(ask(["restart"], &client, server), &client, server)
+    }
+
+    /// Returns true if a node says that a restart would cost its items now.
+    static func wouldDiscardItems(
+        _ client: inout MemcachedClient, _ server: ServerAddress
+    ) throws(ConsoleError) -> Bool {
+        guard let answer = try client.askIfPossible(["restart", "status"]) else { return false }
+        return try Status(json: answer, from: server).wouldDiscard == true
+    }
+
+    /// Returns the warning for nodes that ``wouldDiscardItems(_:_:)``.
+    static func discardWarning(of nodes: String) -> String {
+        "a restart discards the items of \(nodes), because it closes TLS connections whose clients"
+            + " may then drop writes: stop those clients first"
     }
 
     /// Restarts the member `name` at `server` through `relay`, which decides who may do that.

@@ -13,14 +13,16 @@ public struct RollingRestart: Report {
 
     /// Restarts the members of the cluster of `server`, the leader last, or a standalone node.
     ///
-    /// `progress` gets a line of text for each member.
+    /// `confirm` is called before the first restart, with a warning, if a member's items would be
+    /// discarded. `progress` gets a line of text for each member.
     ///
     /// - Throws: ``ConsoleError`` at the first failure; the remaining nodes are not restarted.
     public init(
-        at server: ServerAddress, progress: (String) throws(ConsoleError) -> Void
+        at server: ServerAddress, confirm: (String) throws(ConsoleError) -> Void,
+        progress: (String) throws(ConsoleError) -> Void
     ) throws(ConsoleError) {
         guard let view = try MembersAnswer.ofMember(at: server) else {
-            let report = try RestartReport.restart(at: server)
+            let report = try RestartReport.restart(at: server, confirm: confirm)
             restarted = [(server.description, report)]
             try progress("\(printable(server.description))  \(report.summary)\n")
             return
@@ -30,6 +32,7 @@ public struct RollingRestart: Report {
         }
         let leads = { (member: MembersAnswer.Member) in member.name == view.leader }
         let members = view.members.filter { !leads($0) } + view.members.filter(leads)
+        try Self.confirmLosses(of: members, server, confirm)
         let width = (members.map { printable($0.name).count }.max() ?? 0) + 2
         func show(_ member: MembersAnswer.Member, _ outcome: String) throws(ConsoleError) {
             try progress(aligned([(printable(member.name), outcome)], to: width))
@@ -64,6 +67,23 @@ public struct RollingRestart: Report {
             try Self.awaitReturn(of: member, at: witness)
             if isProtected { try BackupSession(at: witness).awaitProtection() }
         }
+    }
+
+    /// Asks each member what its restart would cost, and calls `confirm` if that is any items.
+    private static func confirmLosses(
+        of members: [MembersAnswer.Member], _ server: ServerAddress,
+        _ confirm: (String) throws(ConsoleError) -> Void
+    ) throws(ConsoleError) {
+        var names: [String] = []
+        for member in members where member.inRing && reasonToSkip(member) == nil {
+            let address = try ServerAddress(member.client).under(server.security)
+            // A member that does not answer is reported when its turn comes.
+            guard answers(address) else { continue }
+            var client = try MemcachedClient(administering: address)
+            if try RestartReport.wouldDiscardItems(&client, address) { names.append(member.name) }
+        }
+        guard !names.isEmpty else { return }
+        try confirm(RestartReport.discardWarning(of: printable(names.joined(separator: ", "))))
     }
 
     /// Returns true if a node at `server` answers this command.
