@@ -54,6 +54,8 @@ public struct Member: Hashable, Sendable {
     /// The member's failure domain; replicas and hot-key copies go to other zones first.
     public var zone: String
     /// The address for clients.
+    ///
+    /// Tables need one for every member, so a near node without a client port repeats ``peer``.
     public var client: NodeAddress
     /// The address for other nodes.
     public var peer: NodeAddress

@@ -41,7 +41,8 @@ public struct NodeConfiguration: Equatable, Sendable {
     /// Addresses to listen on (`-l`).
     ///
     /// The default is loopback, so that an unauthenticated cache is never exposed by accident. A
-    /// standalone node ignores these addresses if ``unixSocketPath`` is set.
+    /// standalone node ignores these addresses if ``unixSocketPath`` is set, and a near node may
+    /// have none.
     public var listen = [ListenAddress(host: "127.0.0.1")]
     /// Memory for items, index and connection buffers, in bytes (`-m`, given in MiB).
     public var memoryLimitBytes = 64 << 20
@@ -229,7 +230,7 @@ public struct NodeConfiguration: Equatable, Sendable {
             try check(
                 "-I of a cluster's node (in bytes)", itemSizeLimitBytes,
                 in: Self.itemSizeRangeBytes.lowerBound...Self.sharedItemSizeLimitBytes)
-            guard !listen.isEmpty else { throw .clusterNeedsTCP }
+            guard !listen.isEmpty || isNear else { throw .clusterNeedsTCP }
         }
         guard itemSizeLimitBytes <= memoryLimitBytes / Self.itemShareOfMemory else {
             throw .itemLimitAboveMemory(

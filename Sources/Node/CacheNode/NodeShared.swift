@@ -156,7 +156,9 @@ final class NodeShared: Sendable {
     /// The node's client address, which serves as its display name.
     var clientName: String {
         guard let listener = listeners.first else { return "-" }
-        return listener.isUnix ? listener.name : "\(listener.name):\(listener.port)"
+        guard listener.isUnix else { return "\(listener.name):\(listener.port)" }
+        // The near nodes of a cluster all have the same path.
+        return cluster?.member.client.text ?? listener.name
     }
 
     /// Returns the client address of the node that owns a key.

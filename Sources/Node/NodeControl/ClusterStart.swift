@@ -49,8 +49,8 @@ package final class ClusterStart {
         _ cluster: ClusterConfiguration, client: Listener, _ opening: Opening, isInsecure: Bool,
         asksClients: Bool
     ) throws(NodeError) -> PeerSockets {
-        let address = cluster.peerListen ?? ListenAddress(host: client.name)
-        let port = address.port ?? client.port + peerPortDistance
+        let address = cluster.peerListen ?? ListenAddress(host: client.tcpHost)
+        let port = address.port ?? (client.isUnix ? 0 : client.port + peerPortDistance)
         guard port <= 65_535 else { throw .peerPortOutOfRange(port: port) }
         var sockets = try PeerSockets(address, port: port, opening)
         // Without a cluster key, a client could bypass the login by joining as a node.
@@ -175,14 +175,15 @@ package final class ClusterStart {
     private static func member(
         _ told: ClusterConfiguration, _ client: Listener, _ sockets: PeerSockets
     ) throws(NodeError) -> Member {
-        let host = told.advertise ?? client.name
+        let host = told.advertise ?? client.tcpHost
         guard !isAnyAddress(host) else { throw .cannotAdvertise(host) }
         var peerHost = told.peerListen?.host ?? host
         if isAnyAddress(peerHost) || told.advertise != nil { peerHost = host }
-        let address = NodeAddress(host: host, port: client.port)
+        let peer = NodeAddress(host: peerHost, port: sockets.port)
+        let address = client.isUnix ? peer : NodeAddress(host: host, port: client.port)
         return Member(
             name: told.nodeName ?? address.text, weight: told.weight, zone: told.zone,
-            client: address, peer: NodeAddress(host: peerHost, port: sockets.port))
+            client: address, peer: peer)
     }
 
     private static func isAnyAddress(_ host: String) -> Bool {
@@ -214,6 +215,11 @@ package final class ClusterStart {
             _ = try CoordinatorState(founding: 1, sample, ring)
         } catch { throw .controlPlane(.cannotFound(error)) }
     }
+}
+
+extension Listener {
+    /// The host of a TCP listener; the loopback address for a Unix socket.
+    fileprivate var tcpHost: String { isUnix ? "127.0.0.1" : name }
 }
 
 extension Identity {

@@ -32,7 +32,10 @@ struct NearCommand: ParsableCommand {
     @Option(
         name: [.customShort("p"), .customLong("port")],
         help:
-            "TCP port on 127.0.0.1, for clients that cannot use the socket. (default: a free port)")
+            """
+            TCP port on 127.0.0.1, for clients that cannot use the socket. Every user of the \
+            machine can connect to it. (default: none; a free port with -l or --ports-file)
+            """)
     var port: Int?
 
     @Option(
@@ -75,7 +78,8 @@ struct NearCommand: ParsableCommand {
         let words = ["serve"] + ServeArguments.ofThisProcess.dropFirst()
         let given = Array(ServeArguments.rewriting(words).dropFirst())
         _ = try ServeCommand.parse(given)
-        let arguments = try Self.arguments(given, environment: ServeStart.variables())
+        let (arguments, asksForPort) = try Self.arguments(
+            given, environment: ServeStart.variables())
         guard let path = arguments.last(where: { $0.hasPrefix("--unix-socket=") })?.dropFirst(14)
         else { throw ValidationError("a near node needs a Unix socket: give --unix-socket") }
         Self.makeFolder(of: path)
@@ -88,14 +92,21 @@ struct NearCommand: ParsableCommand {
                         + "  kiln get KEY --server \(path)\n")
             }
         }
-        try ServeStart(command: command, arguments: arguments).run()
+        var start = ServeStart(command: command, arguments: arguments)
+        // The socket's permissions do not protect a port, so there is none unless it is asked for.
+        start.hasClientPort = asksForPort || command.cluster.weight != 0
+        try start.run()
     }
 
     /// The default socket path, which the client libraries also use.
     static let defaultPath = "/run/kiln/near.sock"
 
     /// Returns the arguments for `kiln serve`, with near-node defaults for all unset options.
-    static func arguments(_ given: [String], environment: [String: String]) throws -> [String] {
+    ///
+    /// `asksForPort` is true if a given setting calls for a TCP port for clients.
+    static func arguments(
+        _ given: [String], environment: [String: String]
+    ) throws -> (words: [String], asksForPort: Bool) {
         let settings = try ServeStart.checked(
             ServeSettings(arguments: given, environment: environment))
         guard let join = settings.settings["join"]?.values.first.flatMap(NodeAddressList.init)
@@ -116,8 +127,9 @@ struct NearCommand: ParsableCommand {
             }
             defaults.append(("peer-listen", host.contains(":") ? "[\(host)]:0" : "\(host):0"))
         }
-        return settings.arguments
-            + defaults.filter { settings.settings[$0.0] == nil }.map { "--\($0.0)=\($0.1)" }
+        let added = defaults.filter { settings.settings[$0.0] == nil }.map { "--\($0.0)=\($0.1)" }
+        let asksForPort = ["port", "listen", "ports-file"].contains { settings.settings[$0] != nil }
+        return (settings.arguments + added, asksForPort)
     }
 
     private static var machineName: String {

@@ -26,6 +26,7 @@ import Testing
         (record.accountKey, record.cluster, record.closedWriters) = ([1, 2], [3], true)
         record.sockets = [HandedSocket(.peer, descriptor: 4, name: "::1", port: 9, isLocal: true)]
         (record.sockets[0].datagram, record.sockets[0].isManaged) = (5, true)
+        record.sockets[0].isWanted = true
         var connection = HandedConnection(descriptor: 10)
         (connection.port, connection.spoken, connection.phase) = (11_211, .binary, .challenged)
         connection.login = .init(name: [97], secret: [1])
@@ -54,6 +55,17 @@ import Testing
         let bytes = try schema.pass(Self.full.protobuf, as: "Record")
         #expect(try HandoverRecord(protobuf: bytes) == Self.full)
         #expect(schema.unmet.isEmpty, "never compared")
+    }
+
+    @Test(arguments: [(false, 0), (true, 11_211)])
+    func onlyAnUnwantedPortsConnectionsMoveToTheSocket(isWanted: Bool, port: Int) {
+        var record = Self.full
+        record.sockets = [
+            HandedSocket(.client, descriptor: 4, name: "", port: 11_211, isLocal: true)
+        ]
+        record.sockets[0].isWanted = isWanted
+        record.keepConnectionsOfUnwantedPorts()
+        #expect(record.connections[0].port == port)
     }
 
     @Test("a record can be claimed once, and only if it can be erased")

@@ -12,7 +12,7 @@ import Testing
         _ words: [String], _ environment: [String: String] = [:]
     ) throws -> NodeConfiguration {
         let given = Array(ServeArguments.rewriting(["serve"] + words).dropFirst())
-        let arguments = try NearCommand.arguments(given, environment: environment)
+        let arguments = try NearCommand.arguments(given, environment: environment).words
         return try ServeCommand.parse(arguments).nodeConfiguration(cores: 8)
     }
 
@@ -36,6 +36,15 @@ import Testing
         #expect(node.threads == 2)
         #expect(node.cluster?.nodeName == "a")
         #expect(node.cluster?.peerListen == ListenAddress(host: "::1", port: 7))
+    }
+
+    @Test(arguments: [
+        ([], false), (["--http-listen=127.0.0.1:0"], false), (["--port=0"], true),
+        (["--listen=127.0.0.1"], true), (["--ports-file=ports"], true),
+    ])
+    func aClientPortMustBeAskedFor(words: [String], isAsked: Bool) throws {
+        let found = try NearCommand.arguments(["--join=127.0.0.1"] + words, environment: [:])
+        #expect(found.asksForPort == isAsked)
     }
 
     @Test func aClusterHasToBeNamed() {

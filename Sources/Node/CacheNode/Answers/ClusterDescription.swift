@@ -25,9 +25,10 @@ struct ClusterDescription {
 
     /// Builds the node list for a client; fails if clients have no TCP address to connect to.
     init?(_ shared: NodeShared, for client: ConnectionPointer) {
-        guard let listener = shared.listeners.first, !listener.isUnix else { return nil }
+        let hasPort = shared.listeners.contains { !$0.isUnix }
         if let cluster = shared.cluster {
             guard let topology = cluster.table.withLock({ $0 })?.topology else {
+                guard hasPort else { return nil }
                 // The node lists only itself until it has joined a cluster.
                 let place = cluster.member.client
                 self.init(1, [ClientNode(place, address: place.host)])
@@ -38,7 +39,7 @@ struct ClusterDescription {
                     ofCluster: cluster.clusterID.load(ordering: .acquiring)),
                 topology.clientNodes)
         } else {
-            guard let node = Self.loneNode(shared, as: client) else { return nil }
+            guard hasPort, let node = Self.loneNode(shared, as: client) else { return nil }
             let start = UInt64(clamping: shared.startedUnixSeconds) * 1_000
             self.init(max(1, Topology.listNumber(atUnixMilliseconds: start)), [node])
         }

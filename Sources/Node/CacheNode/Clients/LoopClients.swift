@@ -142,7 +142,7 @@ struct LoopClients: ~Copyable {
 
     /// Starts serving a client connection.
     mutating func adopt(_ descriptor: Int32, listener: Int, peer: PeerAddress, hasGivenUp: Bool) {
-        if !shared.listeners[listener].isUnix {
+        if !peer.isUnix {
             var one: Int32 = 1
             setsockopt(descriptor, Int32(IPPROTO_TCP), TCP_NODELAY, &one, 4)
             // Keepalive frees the buffers of a client whose machine has disappeared.

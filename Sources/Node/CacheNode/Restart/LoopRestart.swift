@@ -82,8 +82,8 @@ struct LoopRestart {
         case .held: _ = hold(isLate: true, &clients, &router)
         case .ending:
             closeUnsettled(&clients, &router)
-            let restart = clients.shared.restart
-            let handed = clients.all.compactMap { handOver($0, restart, router) }
+            let shared = clients.shared
+            let handed = clients.all.compactMap { handOver($0, shared, router) }
             step = .ended
             clients.shared.restart.reports.withLock { $0.connections += handed }
         }
@@ -227,7 +227,7 @@ struct LoopRestart {
     ///
     /// The router is not told of a disconnect, because the clients' fill leases must stay.
     private func handOver(
-        _ connection: ConnectionPointer, _ restart: RestartState, _ router: borrowing ClusterRouter
+        _ connection: ConnectionPointer, _ shared: NodeShared, _ router: borrowing ClusterRouter
     ) -> HandedConnection? {
         defer {
             let unfinished = connection.state.close(.shutdown)
@@ -243,8 +243,11 @@ struct LoopRestart {
         }
         var handed = HandedConnection(
             connection, unread: unread[connection.pointee.number]?.extents ?? [])
+        // The socket may have taken over a TCP connection; see `keepConnectionsOfUnwantedPorts`.
+        if shared.listeners[connection.pointee.listener].isUnix { handed.port = 0 }
         handed.awaitsResult =
-            connection.state.output == nil && restart.observers.contains(connection.pointee.number)
+            connection.state.output == nil
+            && shared.restart.observers.contains(connection.pointee.number)
         return handed
     }
 }

@@ -182,6 +182,7 @@ extension [HandedSocket] {
                     role, descriptor: $0.descriptor, name: $0.name, port: $0.port,
                     isLocal: $0.isLocal)
                 socket.isManaged = $0.isManaged
+                socket.isWanted = true
                 return socket
             }
         }

@@ -238,7 +238,11 @@ extension Member {
                     ? "is drained and owns no keys"
                     : "changed weight from \(former.weight) to \(weight)")
         }
-        if former.client != client { changes.append("serves clients at \(client.text) now") }
+        if former.client != client && client != peer {
+            changes.append("serves clients at \(client.text) now")
+        } else if former.client != former.peer && client == peer {
+            changes.append("has closed its client port")
+        }
         if former.peer != peer { changes.append("has the new peer address \(peer.text)") }
         if former.zone != zone { changes.append("is in zone \"\(zone)\" now") }
         return "\(name) "

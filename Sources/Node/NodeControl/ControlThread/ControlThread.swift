@@ -99,7 +99,9 @@ final class ControlThread {
         now = node.clock.now
         nextTick = now
         start = StartReport(at: now)
-        ownAddress = node.listeners.first.map { OwnAddress(cluster.member.client, $0) }
+        ownAddress = node.listeners.first { !$0.isUnix }.map {
+            OwnAddress(cluster.member.client, $0)
+        }
         epoll = epoll_create1(Int32(EPOLL_CLOEXEC))
         guard epoll >= 0 else { throw .system(call: "epoll_create1", code: errno) }
         caller = cluster.caller(epoll, for: .control, workspace)

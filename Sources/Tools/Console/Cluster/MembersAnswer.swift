@@ -63,7 +63,8 @@ package struct MembersAnswer: ClusterAnswer {
                 + (hasNotes ? ["NOTE"] : []), of: members
         ) {
             [
-                $0.name, $0.state, $0.inRing ? "yes" : "no", $0.client, $0.peer, $0.zone,
+                $0.name, $0.state, $0.inRing ? "yes" : "no", $0.client == $0.peer ? "-" : $0.client,
+                $0.peer, $0.zone,
                 "\($0.weightInForce ?? $0.weight)", $0.voter ? "yes" : "no",
             ] + (isWide ? [$0.version ?? "-"] : []) + (hasNotes ? [$0.note] : [])
         }

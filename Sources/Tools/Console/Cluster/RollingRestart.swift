@@ -59,7 +59,7 @@ public struct RollingRestart: Report {
                     server: "\(member.name) in place",
                     reason: "\(harm); see its log (no further node was restarted)")
             }
-            let remaining = members[(number + 1)...].compactMap {
+            let remaining = members[(number + 1)...].filter { $0.client != $0.peer }.compactMap {
                 try? ServerAddress($0.client).under(server.security)
             }
             let witnesses = [address] + report.addresses(after: address) + remaining

@@ -54,7 +54,7 @@ public struct LockedCommand: Sendable {
             var client = try MemcachedClient(to: server)
             let answer = try client.ask(["members"])
             return try MembersAnswer(json: answer, from: server).members
-                .filter { $0.state == "alive" }
+                .filter { $0.state == "alive" && $0.client != $0.peer }
                 .compactMap { try? ServerAddress($0.client).under(server.security) }
                 .filter { $0 != server }
         } catch { return [] }

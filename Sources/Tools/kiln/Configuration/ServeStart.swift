@@ -15,6 +15,8 @@ struct ServeStart {
     /// The arguments after `serve`, rewritten by ``ServeArguments``.
     let arguments: [String]
     let environment: [String: String]
+    /// False for a near node that serves clients only on its Unix socket.
+    var hasClientPort = true
 
     /// Prepares to start a node, and captures the process's environment variables.
     ///
@@ -55,7 +57,8 @@ struct ServeStart {
             command = try ServeCommand.parse(read.arguments)
             settings = read
         }
-        let node = try command.nodeConfiguration(cores: Self.cores)
+        var node = try command.nodeConfiguration(cores: Self.cores)
+        if !hasClientPort { node.listen = [] }
         let verbosity = LogVerbosity(node.verbosity)
         let format = command.process.logFormat
         let logger = Logger(label: "kiln") { _ in NodeLog(verbosity: verbosity, format: format) }
