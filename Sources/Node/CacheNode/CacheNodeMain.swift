@@ -253,7 +253,9 @@ public enum CacheNodeMain {
 
     /// Blocks the signals in all threads, so that only `sigwait` on the main thread receives them.
     private static func blockSignals() {
+        // A write to a closed socket, or beyond `ulimit -f`, then fails like any other.
         signal(SIGPIPE, SIG_IGN)
+        signal(SIGXFSZ, SIG_IGN)
         var set = stopSignals()
         pthread_sigmask(SIG_BLOCK, &set, nil)
     }

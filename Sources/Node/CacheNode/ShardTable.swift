@@ -153,7 +153,8 @@ struct ShardTable: Sendable {
         let inherited = InheritedIndexes.take(from: record, for: remains, shape)
         (wereIndexesLost, plan) = (inherited == nil, shape.plan(for: configuration.memory))
         let indexes = try IndexRanges(
-            segments, infos, shape, isInFile: canRestart, inheriting: inherited)
+            segments, infos, shape, isInFile: canRestart && UnnamedFile.canPunchHoles,
+            inheriting: inherited)
         pool.charge(shards * indexes.leadBytes)
         memories = indexes.memories
         self.indexes = indexes

@@ -18,6 +18,8 @@ package struct AddressRange: Sendable {
     private let mapping: (start: UInt, byteCount: Int)
     /// The file that backs the range, and the range's offset in that file.
     private var file: (descriptor: Int32, offset: Int)?
+    /// True if the range maps a file.
+    private var isShared = false
 
     package static let hugePageBytes = 2 << 20
     /// The unit in which access rights are changed, equal to the largest Linux page size.
@@ -41,6 +43,7 @@ package struct AddressRange: Sendable {
         try self.init(bytes)
         let flags = MAP_SHARED | MAP_FIXED | MAP_NORESERVE
         let place = UnsafeMutableRawPointer(bitPattern: start)
+        isShared = true
         if UnnamedFile.mustAllocate { self.file = (file, offset) }
         // A core dump would allocate every page of the sparse file.
         guard mmap(place, byteCount, PROT_NONE, flags, file, off_t(offset)) != MAP_FAILED,
@@ -99,24 +102,30 @@ package struct AddressRange: Sendable {
         return false
     }
 
-    /// Makes the usable 2 MiB at `address` one huge page, and returns false if that fails.
+    /// Makes the usable 2 MiB at `address` one huge page, and returns 0 or an `errno`.
     ///
     /// This takes up to a few milliseconds if they are untouched. Otherwise it copies them, and
     /// every thread that uses them waits.
-    package static func makeHugePage(at address: UInt) -> Bool {
+    package static func makeHugePage(at address: UInt) -> Int32 {
         let start = UnsafeMutableRawPointer(bitPattern: address)
         // The kernel converts only a range that has a page.
-        return kiln_populate(start, 1) == 0 && kiln_collapse(start, UInt(hugePageBytes)) == 0
+        let isDone = kiln_populate(start, 1) == 0 && kiln_collapse(start, UInt(hugePageBytes)) == 0
+        return isDone ? 0 : errno
     }
 
     /// Returns the pages after the first `bytes` to the system; they stay usable and read as zero.
     func releasePages(after bytes: Int) {
         let first = Self.rounded(bytes)
         guard first < usableBytes else { return }
-        let address = UnsafeMutableRawPointer(bitPattern: start + UInt(first))
-        // The first call frees the pages of a file, and the second those of process memory.
-        madvise(address, usableBytes - first, MADV_REMOVE)
-        madvise(address, usableBytes - first, MADV_DONTNEED)
+        Self.zero(start + UInt(first), usableBytes - first, isShared: isShared)
+    }
+
+    /// Zeroes usable memory: by freeing its pages if the system allows that, or else by writing.
+    static func zero(_ start: UInt, _ count: Int, isShared: Bool) {
+        guard let address = UnsafeMutableRawPointer(bitPattern: start),
+            madvise(address, count, isShared ? MADV_REMOVE : MADV_DONTNEED) != 0
+        else { return }
+        address.initializeMemory(as: UInt8.self, repeating: 0, count: count)
     }
 
     private static func rounded(_ bytes: Int) -> Int { (bytes + pageBytes - 1) & ~(pageBytes - 1) }

@@ -27,7 +27,9 @@ enum CopyMark {
     /// mark.
     static func place(on descriptor: Int32, after length: Int) -> Outcome {
         var (before, after) = (stat(), stat())
-        guard fstat(descriptor, &before) == 0 else { return .unsupported }
+        guard UnnamedFile.allowsLength(length + gapBytes + byteCount),
+            fstat(descriptor, &before) == 0
+        else { return .unsupported }
         let code = kiln_allocate_past_end(descriptor, length + gapBytes, byteCount)
         guard code == 0, fstat(descriptor, &after) == 0 else { return .unsupported }
         return Int(after.st_blocks - before.st_blocks) * 512 >= byteCount ? .added : .alreadyThere

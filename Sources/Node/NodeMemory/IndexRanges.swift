@@ -28,6 +28,7 @@ package final class IndexRanges: Sendable {
         let memory: StoreMemory
         /// The number of 2 MiB parts at the start of the index that need no conversion.
         var hugePages = 0
+        var retries = HugePageRetries()
 
         /// Reserves `most` bytes for the index, and as many for its overflow buckets.
         init(
@@ -115,14 +116,20 @@ package final class IndexRanges: Sendable {
         let size = AddressRange.hugePageBytes
         for (shard, memory) in memories.enumerated() {
             let (done, end) = state.withLock { state in
+                if let page = state.pairs[shard].retries.takeDuePage(at: .now) {
+                    state.pairs[shard].hugePages = min(state.pairs[shard].hugePages, page)
+                }
                 let pair = state.pairs[shard]
                 let end = min(memory.indexBytesInUse + leadBytes, pair.index.usableBytes) / size
                 state.pairs[shard].hugePages = max(pair.hugePages, end)
                 return (min(pair.hugePages, end), end)
             }
-            // If no huge page is available, the small pages stay in use.
-            for page in done..<end {
-                _ = AddressRange.makeHugePage(at: memory.index + UInt(page * size))
+            // The small pages stay in use until a retry succeeds.
+            for page in done..<end where !state.withLock({ $0.pairs[shard].retries.isPaused }) {
+                let code = AddressRange.makeHugePage(at: memory.index + UInt(page * size))
+                state.withLock {
+                    $0.pairs[shard].retries.record(page: page, isRefused: code != 0, at: .now)
+                }
             }
         }
     }

@@ -44,7 +44,9 @@ extension MemoryFile {
             guard rename(temporary, path) == 0 else {
                 throw .system("can't be replaced", code: errno)
             }
-            _ = SavedFile.synchronizeFolder(of: path)
+            if !SavedFile.synchronizeFolder(of: path) {
+                logger.warning("\(path) may not survive a power loss (\(NodeError.text(errno)))")
+            }
         } catch {
             SavedItems.discard(temporary, logger)
             logger.warning("the items are lost: \(path) \(error.reason)")
@@ -91,8 +93,11 @@ extension MemoryFile {
             let hasRoom = Self.hasRoom(descriptor, for: bytes.count)
             let code = hasRoom ? SavedFile.write(descriptor, bytes, at: place) : ENOSPC
             // The most read segments are worth keeping even if the rest does not fit.
-            if [ENOSPC, EDQUOT].contains(code) && count > 0 {
-                shortage = "the disk is full (Kiln always leaves 64 MiB free)"
+            if [ENOSPC, EDQUOT, EFBIG].contains(code) && count > 0 {
+                shortage =
+                    code == EFBIG
+                    ? "the file has reached ulimit -f"
+                    : "the disk is full (Kiln always leaves 64 MiB free)"
                 break
             }
             try SavedFile.check(code)

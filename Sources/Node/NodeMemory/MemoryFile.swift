@@ -35,6 +35,8 @@ package final class MemoryFile: Sendable {
     package let path: String
     /// True if the memory holds items of the previous process, or will load them.
     private let warmFlag = Atomic(false)
+    /// True once the log says that memory could not be returned.
+    private let hasWarnedOfGrowth = Atomic(false)
     package var isWarm: Bool { warmFlag.load(ordering: .relaxed) }
     /// The node's clock, which continues from the previous process after a warm start.
     package let clock: NodeClock
@@ -50,6 +52,9 @@ package final class MemoryFile: Sendable {
 
     /// The items that the previous process saved to disk, if they are to be loaded.
     package var saved: SavedItems? { isWarm ? savedItems : nil }
+
+    /// True if a restart in place can pass the items on, in their file or as a copy.
+    package var canBePassedOn: Bool { descriptor != nil || !UnnamedFile.canPunchHoles }
 
     /// The header at the start of the memory.
     package var header: LastingHeader { LastingHeader(at: range.start) }
@@ -125,6 +130,14 @@ package final class MemoryFile: Sendable {
 
     /// Creates an empty file that may grow to the memory's length; nil after a warning.
     private static func createUnnamed(_ settings: MemorySettings, _ logger: Logger) -> Int32? {
+        guard UnnamedFile.canPunchHoles else {
+            logger.warning(
+                """
+                `kiln restart` will copy the items, which takes longer: this system cannot free \
+                parts of a file in memory, so they are kept in process memory
+                """)
+            return nil
+        }
         let file = UnnamedFile.create("kiln-memory", bytes: MemoryShape(settings).lasting.byteCount)
         if file >= 0, ftruncate(file, 0) == 0 { return file }
         let reason = Problem.system("a file in memory can't be created", code: errno).reason
@@ -294,6 +307,10 @@ package final class MemoryFile: Sendable {
             throw .system("its mode can't be changed", code: errno)
         }
         guard length == shape.byteCount else {
+            guard UnnamedFile.allowsLength(shape.byteCount) else {
+                let size = "\((shape.byteCount >> 30) + 1) GiB"
+                throw .system("its sparse length of \(size) exceeds ulimit -f", code: EFBIG)
+            }
             try begin(descriptor, shape)
             return length
         }
@@ -318,7 +335,7 @@ package final class MemoryFile: Sendable {
         _ file: Int32?, _ range: AddressRange, _ shape: LastingShape
     ) throws(Problem) {
         if let file { return try begin(file, shape) }
-        madvise(UnsafeMutableRawPointer(bitPattern: range.start), shape.infos, MADV_DONTNEED)
+        AddressRange.zero(range.start, shape.infos, isShared: false)
     }
 
     private static func begin(_ file: Int32, _ shape: LastingShape) throws(Problem) {
@@ -398,14 +415,21 @@ package final class MemoryFile: Sendable {
         return Int(status.st_blocks) * 512 + free - shape.infos - CopyMark.byteCount
     }
 
-    /// Returns part of the segments' memory to the system.
+    /// Returns part of the segments' memory to the system, and warns once if that fails.
     package func giveBack(_ offset: Int, _ count: Int) {
-        if let descriptor {
-            _ = kiln_remove(descriptor, shape.segments + offset, count)
-        } else {
-            let start = range.start + UInt(shape.segments + offset)
-            madvise(UnsafeMutableRawPointer(bitPattern: start), count, MADV_DONTNEED)
-        }
+        let start = UnsafeMutableRawPointer(bitPattern: range.start + UInt(shape.segments + offset))
+        let result =
+            descriptor.map { kiln_remove($0, shape.segments + offset, count) }
+            ?? madvise(start, count, MADV_DONTNEED)
+        guard result != 0, count > 0, case let code = errno,
+            !hasWarnedOfGrowth.exchange(true, ordering: .relaxed)
+        else { return }
+        let place = descriptor == nil ? "memory" : "parts of \(path)"
+        logger.warning(
+            """
+            cannot free \(place) (\(NodeError.text(code))): with values of very different sizes, \
+            the items may take up to \(MemoryShape.slotFactor) times the memory limit
+            """)
     }
 
     /// Records the current time in the header; called a few times a second.

@@ -55,7 +55,7 @@ package struct MemoryShape {
     /// The address space reserved for segments, as a multiple of the memory limit.
     ///
     /// The surplus lets large values find adjacent free slots without moving anything.
-    private static let slotFactor = 4
+    static let slotFactor = 4
     private static let spareSegments = 64
     /// The least memory of a shard, unless that would leave fewer shards than threads.
     ///

@@ -20,8 +20,10 @@ package final class SharedPool: Sendable {
         var preparedEnd: UInt = 0
         /// The bytes at the start of the range in which the kernel may not create huge pages.
         var protectedBytes = 0
-        /// The number of consecutive failures to create a huge page.
-        var refusals = 0
+        var hugePages = HugePageRetries()
+        /// The `errno` of the last huge page that was refused.
+        var refusal: Int32 = 0
+        var hasReportedRefusal = false
         /// Decides how much memory is faulted in ahead of use.
         var lead = PrefaultLead()
         /// Decides when a shortage of space in the file system is logged.
@@ -246,6 +248,7 @@ package final class SharedPool: Sendable {
         file?.recordLastUse()
         updateCapacity()
         releaseSurplus()
+        retryHugePages()
         defer { collapseUsedPages() }
         let size = UInt(AddressRange.hugePageBytes)
         let (start, end) = state.withLock { state in
@@ -281,17 +284,13 @@ package final class SharedPool: Sendable {
 
     /// The time that ``collapseUsedPages()`` may take in each tenth of a second.
     private static let collapsingTime: Duration = .milliseconds(4)
-    /// The number of consecutive failures after which the pool stops trying to create huge pages.
-    ///
-    /// The kernel is then assumed to lack huge pages or to be older than Linux 6.1.
-    private static let mostRefusals = 16
 
     /// Returns true if the pool must ask for each huge page; process memory gets them unasked.
     ///
     /// Without them each random access costs a TLB miss, and filling the cache takes four times as
     /// long.
     private func asksForHugePages(_ state: State) -> Bool {
-        file?.descriptor != nil && state.refusals < Self.mostRefusals
+        file?.descriptor != nil && !state.hugePages.isPaused
     }
 
     /// Creates the huge pages that begin in slots which are used for the first time.
@@ -303,16 +302,48 @@ package final class SharedPool: Sendable {
         let first = (address(of: slots.lowerBound) + size - 1) & ~(size - 1)
         for page in stride(from: first, to: address(of: slots.upperBound), by: Int(size))
         where page >= state.preparedEnd && asksForHugePages(state) {
-            state.refusals = AddressRange.makeHugePage(at: page) ? 0 : state.refusals + 1
+            recordHugePage(at: page, code: AddressRange.makeHugePage(at: page), &state)
         }
     }
 
     /// Creates a huge page without holding the lock, and returns false if there is none.
     private func makeHugePage(at address: UInt) -> Bool {
         guard state.withLock({ asksForHugePages($0) }) else { return false }
-        let isDone = AddressRange.makeHugePage(at: address)
-        state.withLock { $0.refusals = isDone ? 0 : $0.refusals + 1 }
-        return isDone
+        let code = AddressRange.makeHugePage(at: address)
+        state.withLock { recordHugePage(at: address, code: code, &$0) }
+        return code == 0
+    }
+
+    private func recordHugePage(at address: UInt, code: Int32, _ state: inout State) {
+        let page = Int(address - segments) / AddressRange.hugePageBytes
+        state.hugePages.record(page: page, isRefused: code != 0, at: .now)
+        if code != 0 { state.refusal = code }
+    }
+
+    /// Returns to the pages that were refused if that is due, and logs the first pause.
+    private func retryHugePages() {
+        let refusal = state.withLock { state -> Int32? in
+            let isNews = state.hugePages.isPaused && !state.hasReportedRefusal
+            if isNews { state.hasReportedRefusal = true }
+            if let page = state.hugePages.takeDuePage(at: .now) {
+                state.nextPage = min(state.nextPage, page)
+            }
+            return isNews ? state.refusal : nil
+        }
+        guard let refusal, let file, let descriptor = file.descriptor,
+            kiln_is_in_memory(descriptor) != 0
+        else { return }
+        // EINVAL means that the kernel lacks the call. Other errors may pass.
+        guard refusal != EINVAL || !KernelSetting.givesSharedHugePages else { return }
+        let remedy =
+            refusal == EINVAL
+            ? "write `advise` to \(KernelSetting.sharedHugePages), or use Linux 6.1 or later"
+            : "the node keeps asking for them"
+        file.logger.notice(
+            """
+            the items get no huge pages (\(NodeError.text(refusal))), which makes requests \
+            slower: \(remedy)
+            """)
     }
 
     /// Converts the next fully used parts of the file, such as those of a previous process.

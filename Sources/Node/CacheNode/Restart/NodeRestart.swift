@@ -41,7 +41,8 @@ struct NodeRestart {
             defer { file.close() }
             let heir = try prepare()
             shared.restart.replies.begin(shared.configuration, usesFile: heir.settings != nil)
-            let record = stopServing(keepsMemory: heir.plan == shared.shards.plan)
+            let isInFile = shared.shards.file?.descriptor != nil
+            let record = stopServing(keepsMemory: isInFile && heir.plan == shared.shards.plan)
             let code =
                 switch route {
                 case .exec: replaceProcess(record, file, heir.settings)
@@ -64,7 +65,7 @@ struct NodeRestart {
         RestartMoment.checked.reach()
         shared.restart.status.withLock { $0.state = .preparing }
         try finishLoading()
-        guard shared.shards.file?.descriptor != nil else {
+        guard shared.shards.file?.canBePassedOn == true else {
             throw RestartFailure(
                 "the items are not in a file, because of a limit such as ulimit -f")
         }

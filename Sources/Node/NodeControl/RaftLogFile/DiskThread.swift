@@ -66,7 +66,7 @@ final class DiskThread: Sendable {
                     }
                 } catch {
                     if case .logFileFailed(_, _, let code) = error,
-                        code == ENOSPC || code == EDQUOT
+                        [ENOSPC, EDQUOT, EFBIG].contains(code)
                     {
                         cluster.post(.diskFull)
                     } else {

@@ -40,6 +40,9 @@ package struct FlashFile: Sendable {
 
     /// Throws if the file is certain to be refused; it changes and locks nothing.
     package static func check(_ settings: FlashSettings) throws(NodeError) {
+        guard UnnamedFile.allowsLength(settings.bytes) else {
+            throw failure(settings, "it exceeds ulimit -f", code: EFBIG)
+        }
         let descriptor = Glibc.open(settings.path, O_RDWR | O_CLOEXEC | O_NONBLOCK)
         guard descriptor < 0 else {
             defer { Glibc.close(descriptor) }
@@ -132,9 +135,6 @@ package struct FlashFile: Sendable {
         // Write the header first, so that Kiln still recognizes the file after a crash.
         guard pwrite(descriptor, [magic, format, 0], 24, 0) == 24, fdatasync(descriptor) == 0 else {
             throw failure(settings, "it cannot be written")
-        }
-        guard UnnamedFile.allowsLength(settings.bytes) else {
-            throw failure(settings, "it exceeds ulimit -f", code: EFBIG)
         }
         guard ftruncate(descriptor, off_t(settings.bytes)) == 0 else {
             throw failure(settings, "its size cannot be set")
