@@ -9,10 +9,10 @@ import pytest
 
 from blackbox.cluster import Cluster, run_kiln
 from blackbox.faults import await_removal
+from blackbox.lasting import LastingCluster
 from blackbox.pausing import pause, resume
 from blackbox.servers import Server
 from blackbox.waiting import wait_until
-from test_memory_files import LastingCluster
 
 KEYS = [f"key:{number}" for number in range(300)]
 VICTIM = 1

@@ -13,13 +13,13 @@ import pytest
 from bench import end_of, start, wait_for_reads
 from blackbox.certificates import tls_options
 from blackbox.cluster import Cluster, Node, run_kiln
+from blackbox.lasting import LastingCluster
 from blackbox.near import NearNode
 from blackbox.pausing import pause, resume
 from blackbox.restarting import InstalledCluster, restart
 from blackbox.servers import Server, kiln_binary
 from blackbox.waiting import wait_until
 from blackbox.wire import Connection
-from test_memory_files import LastingCluster
 from test_soft_answers import figure, refuse_sets, stored_on
 
 KEYS = [b"kept-%d" % number for number in range(300)]

@@ -7,9 +7,9 @@ import urllib.request
 from bench import end_of, start, wait_for_reads
 from blackbox import binary
 from blackbox.cluster import ERRORS, Cluster, run_kiln
+from blackbox.lasting import LastingCluster
 from blackbox.pausing import pause, resume
 from blackbox.waiting import wait_until
-from test_memory_files import LastingCluster
 
 KEYS = [f"key-{number}" for number in range(150)]
 
