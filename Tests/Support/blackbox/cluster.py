@@ -60,6 +60,11 @@ class Node(Server):
         self.process.send_signal(signal.SIGKILL)
         self.process.wait()
 
+    def __exit__(self, *_: object) -> None:
+        # The other members may be gone by now, and an orderly stop would wait for them.
+        self.kill()
+        self.stop()
+
 
 class Cluster:
     """Nodes that share their keys; node 0 founds it."""

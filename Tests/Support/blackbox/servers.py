@@ -27,6 +27,8 @@ CACHEDUMP_FLAGS = ("-o", "no_lru_maintainer") if os.environ.get("KILN_TEST_SERVE
 LOGIN = b"bob se:cret"
 #: Nodes of `scripts/sanitize` keep what they free for a while, and shadow all they have: their size says nothing.
 IS_SANITIZED = "KILN_SANITIZER" in os.environ
+#: A node that cannot hand off its keys gives up after 10 s, and that must not pass for an orderly stop.
+STOP_SECONDS = 60 if IS_SANITIZED else 9.5
 #: The failed assertions that stopped servers have logged. Tests/System/conftest.py fails the test that stopped them.
 failed_assertions: list[str] = []
 _FAILED_ASSERTION = re.compile(r"^.*\.swift:\d+: (?:Assertion failed|Precondition failed|Fatal error).*", re.MULTILINE)
@@ -168,17 +170,21 @@ class Server:
             return connection.statistics(group)
 
     def stop(self) -> int:
-        """Stops exactly this process; returns its exit status."""
+        """Stops exactly this process in order, and returns its exit status. Fails if it has to be killed."""
+        complaint = ""
         if self.is_running():
             self.process.send_signal(signal.SIGTERM)
+            self.process.send_signal(signal.SIGCONT)
             try:
-                self.process.wait(timeout=10)
+                self.process.wait(timeout=STOP_SECONDS)
             except subprocess.TimeoutExpired:
                 self.process.kill()
+                complaint = f"{self.kind} did not stop within {STOP_SECONDS} s: {self.log()[-2000:]}"
         status = self.process.wait()
         if status < 0 and self.log_path.exists():
             failed_assertions.extend(_FAILED_ASSERTION.findall(self.log()[-20_000:]))
         shutil.rmtree(self._directory, ignore_errors=True)
+        assert not complaint, complaint
         return status
 
     def __enter__(self) -> "Server":

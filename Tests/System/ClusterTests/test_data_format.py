@@ -10,13 +10,13 @@
 `data/format-3.tar.gz` has the same nodes in the format of commit cdc0656. They back up `session:*` and `rate:*`.
 """
 
-import tarfile
 import zlib
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
+from blackbox.archives import unpack
 from blackbox.cluster import Node
 from blackbox.network import Network, reason_to_skip
 from blackbox.servers import kiln_binary
@@ -52,8 +52,7 @@ def nodes(tmp_path: Path, data_format: str) -> Iterator[list[StoredNode]]:
     reason = reason_to_skip()
     if reason:
         pytest.skip(reason)
-    with tarfile.open(DATA / f"format-{data_format}.tar.gz") as archive:
-        archive.extractall(tmp_path, filter="data")
+    unpack(DATA / f"format-{data_format}.tar.gz", tmp_path)
     network = Network(0)
     started: list[StoredNode] = []
     try:
@@ -61,6 +60,7 @@ def nodes(tmp_path: Path, data_format: str) -> Iterator[list[StoredNode]]:
         yield started
     finally:
         for node in started:
+            node.kill()
             node.stop()
         network.close()
 

@@ -126,8 +126,10 @@ def test_a_restart_reports_the_items_that_its_address_hides(authority, identity)
 
 
 def test_a_rolling_reboot_behind_a_balancer_keeps_the_items():
+    draw = random.Random(1)
+
     def any_node(_):
-        return random.randrange(3)
+        return draw.randrange(3)
 
     with ListedCluster() as cluster:
         read_until(cluster, any_node, routing="any-node", warnings=[])

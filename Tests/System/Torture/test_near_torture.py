@@ -19,7 +19,7 @@ DRIVER = Path(__file__).with_name("near_torture.py")
 def torture(*words: str) -> subprocess.CompletedProcess[str]:
     environment = {"PYTHONPATH": str(DRIVER.parents[2] / "Support"), "KILN_BINARY": str(kiln_binary())}
     run = subprocess.run(
-        [sys.executable, str(DRIVER), *words],
+        [sys.executable, str(DRIVER), "--seed", "1", *words],
         env={**os.environ, **environment},
         capture_output=True,
         text=True,

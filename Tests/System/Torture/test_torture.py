@@ -20,7 +20,7 @@ def torture(folder: Path, *arguments: str) -> str:
     driver = Path(__file__).with_name("torture.py")
     environment = {"PYTHONPATH": str(driver.parents[2] / "Support"), "KILN_BINARY": str(kiln_binary())}
     run = subprocess.run(
-        [sys.executable, str(driver), "--nodes", "3", "--clients", "10", "--keep", str(folder), *arguments],
+        [sys.executable, str(driver), "--nodes", "3", "--clients", "10", "--seed", "1", "--keep", str(folder), *arguments],
         env={**os.environ, **environment},
         capture_output=True,
         text=True,

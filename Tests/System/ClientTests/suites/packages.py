@@ -4,9 +4,9 @@ import os
 import shutil
 import subprocess
 import sys
-import tarfile
 from pathlib import Path
 
+from blackbox.archives import unpack
 from blackbox.servers import REPOSITORY
 
 REQUIREMENTS = Path(__file__).with_name("requirements.txt")
@@ -149,5 +149,4 @@ class Packages:
 
     def _unpack(self, archives: Path) -> None:
         for archive in archives.glob("*.tar.*"):
-            with tarfile.open(archive) as packed:
-                packed.extractall(self.sources, filter="data")
+            unpack(archive, self.sources)
