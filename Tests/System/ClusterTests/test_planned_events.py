@@ -144,6 +144,15 @@ def test_a_drained_node_takes_over_when_the_only_voter_stops():
         await_pages(cluster.nodes[1])
 
 
+def test_a_drained_node_takes_over_when_the_last_two_owners_stop_together():
+    with Cluster([1, 1, 1]) as cluster:
+        store_pages(cluster.nodes[0])
+        command(cluster.nodes[0], "drain", "n0")
+        with ThreadPoolExecutor() as pool:
+            assert list(pool.map(lambda node: node.stop(), cluster.nodes[1:])) == [0, 0]
+        await_pages(cluster.nodes[0])
+
+
 def test_a_leader_that_is_stopped_just_after_the_clusters_restart_hands_its_keys_over():
     with LastingCluster("--memory-file", None) as cluster:
         wait_until(lambda: sum(m["voter"] for m in cluster.nodes[0].verb("members")["members"]) == 3, "three vote")

@@ -72,6 +72,25 @@ import Testing
         #expect(cluster.mayServe("b", since: topology.epoch))
     }
 
+    @Test("the last owner keeps its keys if files keep its items and rebalancing is paused")
+    func keepsWhatCannotMove() throws {
+        var cluster = TestNodes()
+        cluster.settings.movesItems = true
+        cluster.settings.stop.lingerMilliseconds = 1_000
+        try cluster.start("a", .found(RingSettings()))
+        try cluster.start("b", .join([SWIMInstance.Address("a:21211")]))
+        cluster.run(milliseconds: 3_000)
+        let drain = OperatorOverrides.Drain(Member.id(ofName: "b"), bootID: 1)
+        cluster.step(.request(.steer(.pause), ticket: 1), on: "a")
+        cluster.step(.request(.steer(.drain(drain)), ticket: 2), on: "a")
+        cluster.run(milliseconds: 10_000)
+        try #require(cluster["a"].instance.topology?.members.map(\.weight) == [1, 0])
+        cluster.step(.leave, on: "a")
+        for _ in 0..<300 where !cluster["a"].hasLeft { cluster.run(milliseconds: 10) }
+        #expect(cluster["a"].hasLeft)
+        #expect(cluster["b"].instance.topology?.members.map(\.weight) == [1, 0])
+    }
+
     @Test("a leader that is stopped just after the cluster's restart still admits its members")
     func admitsWhileLeaving() throws {
         var cluster = try formed()

@@ -87,14 +87,17 @@ extension ControlPlaneInstance {
         proposeToLeave(.steer(.drain(.init(id, bootID: identity.bootID))), at: now, &effects)
     }
 
-    /// A drained member that must take keys again, because this node is the last live owner.
+    /// A drained member that must take keys again, because no owner will remain.
     private var drainedSuccessor: NodeID? {
-        guard let topology = state.topology, topology.owns(id), !isAnotherOwnerLive else {
-            return nil
-        }
+        let overrides = state.operatorOverrides
+        // The member would get the keys without their items, which this node's files could keep.
+        if overrides.isPaused && settings.stop.lingerMilliseconds > 0 { return nil }
+        guard let topology = state.topology, topology.owns(id),
+            otherLiveOwners.allSatisfy({ overrides.isDraining($0.id, bootID: $0.bootID) })
+        else { return nil }
         let successor = topology.members.first { member in
-            guard let known = swim.member(member.id), member.id != id else { return false }
-            let weight = state.operatorOverrides.weight(of: member.id) ?? Int(known.metadata.weight)
+            guard let known = swim.member(member.id), member.weight == 0 else { return false }
+            let weight = overrides.weight(of: member.id) ?? Int(known.metadata.weight)
             return weight > 0 && known.status == .alive && known.bootID == member.bootID
         }
         return successor?.id
@@ -154,8 +157,10 @@ extension ControlPlaneInstance {
     ///
     /// If none is, a leaving node has nothing to wait for. The last owner cannot leave the routing
     /// table, and nodes without keys, such as near nodes, cannot keep the cluster running.
-    private var isAnotherOwnerLive: Bool {
-        (state.topology?.members ?? []).contains {
+    private var isAnotherOwnerLive: Bool { !otherLiveOwners.isEmpty }
+
+    private var otherLiveOwners: [Member] {
+        (state.topology?.members ?? []).filter {
             $0.id != id && $0.weight > 0 && swim.member($0.id)?.status.isLive != false
         }
     }
