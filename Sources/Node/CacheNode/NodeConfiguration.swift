@@ -230,7 +230,7 @@ public struct NodeConfiguration: Equatable, Sendable {
             try check(
                 "-I of a cluster's node (in bytes)", itemSizeLimitBytes,
                 in: Self.itemSizeRangeBytes.lowerBound...Self.sharedItemSizeLimitBytes)
-            guard !listen.isEmpty || isNear else { throw .clusterNeedsTCP }
+            guard !listen.isEmpty || unixSocketPath != nil else { throw .clusterNeedsTCP }
         }
         guard itemSizeLimitBytes <= memoryLimitBytes / Self.itemShareOfMemory else {
             throw .itemLimitAboveMemory(

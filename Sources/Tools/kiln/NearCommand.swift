@@ -94,7 +94,7 @@ struct NearCommand: ParsableCommand {
         }
         var start = ServeStart(command: command, arguments: arguments)
         // The socket's permissions do not protect a port, so there is none unless it is asked for.
-        start.hasClientPort = asksForPort || command.cluster.weight != 0
+        start.hasClientPort = asksForPort
         try start.run()
     }
 

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from blackbox.cluster import run_kiln
+from blackbox.cluster import Cluster, run_kiln
 from blackbox.near import NearNode
 from blackbox.restarting import restart
 from blackbox.servers import kiln_binary
@@ -37,9 +37,18 @@ def test_only_the_peer_port_is_open_by_default(owner, tmp_path):
         assert listening_ports(node) == {peer_port(owner, "closed")}
         assert re.search(r"(?m)^closed +alive +yes +- ", run_kiln("members", "--server", owner.name).stdout)
         assert b"|%d\n" % owner.port in client.ask(b"config get cluster\r\n", b"END\r\n")
+        assert re.search(r"(?m)^port +- ", run_kiln("config", "running", "--server", str(path)).stdout)
         assert restart(str(path))["listeners"] == [{"name": str(path), "port": 0, "tls": False}]
         assert client.get(b"session") == b"private"
         assert listening_ports(node) == {peer_port(owner, "closed")}
+
+
+def test_a_weight_does_not_ask_for_a_port(tmp_path):
+    with Cluster([1]) as cluster:
+        (owner,), path = cluster.nodes, tmp_path / "near.sock"
+        with NearNode(owner.peer, path, "--node-name", "heavy", "--weight", "1") as node:
+            wait_until(lambda: entry(owner, "heavy")["weight"] == 1, "it owns keys")
+            assert listening_ports(node) == {peer_port(owner, "heavy")}
 
 
 @pytest.mark.parametrize("option", ["-p", "-l", "--ports-file"])

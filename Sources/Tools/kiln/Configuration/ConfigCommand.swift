@@ -108,11 +108,16 @@ extension ServeSettings: Report {
     }
 
     /// `{"schema_version", "settings": [{"name", "value", "source"}]}`.
-    var json: JSONText {
+    var json: JSONText { json(without: []) }
+
+    /// Returns ``json`` with no value for the options that have no effect on this node.
+    func json(without unused: Set<String>) -> JSONText {
         let settings = rows.map { row in
-            JSONText.object([
-                ("name", .string(row.name)), ("value", row.value.map { .string($0) } ?? .null),
-                ("source", .string(row.source)),
+            let (value, source) =
+                unused.contains(row.name) ? (nil, "default") : (row.value, row.source)
+            return JSONText.object([
+                ("name", .string(row.name)), ("value", value.map { .string($0) } ?? .null),
+                ("source", .string(source)),
             ])
         }
         return .report([("settings", .array(settings))])

@@ -68,7 +68,8 @@ struct ServeStart {
         if (try? node.validate()) != nil { warnings += Self.warnings(for: node) }
         for warning in warnings { logger.warning("\(warning)") }
         var inForce = settings ?? ServeSettings(arguments: arguments, environment: [:])
-        RunningSettings.json = "\(inForce.json)"
+        let unused: Set<String> = hasClientPort ? [] : ["listen", "port"]
+        RunningSettings.json = "\(inForce.json(without: unused))"
         let code = try CacheNodeMain.run(
             node, verbosity: verbosity, logger: logger,
             http: { node, sockets, logger in
@@ -83,7 +84,7 @@ struct ServeStart {
             guard let (node, applied) = reload(from: before, to: after, logger) else { return nil }
             settings = after
             inForce.adopt(applied, from: after)
-            RunningSettings.json = "\(inForce.json)"
+            RunningSettings.json = "\(inForce.json(without: unused))"
             return node
         }
         if code != 0 { throw ExitCode(code) }
