@@ -4,7 +4,7 @@ import Glibc
 
 /// The option that lets `kiln leave`, `drain` and `restart` proceed although items would be lost.
 struct ForceOption: ParsableArguments {
-    @Flag(help: "Proceed at a terminal even if items would be lost when the node stops.")
+    @Flag(help: "Proceed at a terminal even if items would be lost.")
     var force = false
 
     /// Says what a node's stop would lose, and throws if a person has not confirmed that.
