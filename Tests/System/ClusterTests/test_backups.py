@@ -15,7 +15,6 @@ from blackbox.restarting import InstalledCluster, refusal
 from blackbox.servers import Server, kiln_binary
 from blackbox.waiting import wait_until
 from test_hiccups import paused
-from test_upgrade import use_previous_release
 
 SESSIONS = [b"session:%d" % number for number in range(120)]
 
@@ -340,7 +339,7 @@ def test_the_command_shows_the_protection_and_refuses_mistakes():
 def test_backups_wait_until_every_member_has_them(monkeypatch):
     with Cluster([1, 1]) as cluster:
         with monkeypatch.context() as patch:
-            use_previous_release(patch)
+            patch.setenv("UNSAFE_FOR_TESTS_ONLY_KILN", "former-protocol")
             cluster.weights.append(1)
             cluster.nodes.append(cluster._start(2))
         cluster.await_ring(3)

@@ -12,7 +12,6 @@ from blackbox.pausing import pause, resume
 from blackbox.servers import Server
 from blackbox.waiting import wait_until
 from test_server_lists import read_until, unknown_hash
-from test_upgrade import use_previous_release
 
 
 def status(node):
@@ -112,7 +111,7 @@ def test_a_node_in_quarantine_is_named():
 def test_an_older_release_is_named(monkeypatch):
     with Cluster([1, 1, 1]) as cluster:
         with monkeypatch.context() as former:
-            use_previous_release(former)
+            former.setenv("UNSAFE_FOR_TESTS_ONLY_KILN", "former-protocol")
             cluster.restart(2)
         assert await_problem(cluster.nodes[0], "versions", "runs on n2")["command"] == "kiln restart --all"
 

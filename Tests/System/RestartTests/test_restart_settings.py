@@ -100,8 +100,9 @@ def test_a_node_without_restarts_in_place_gets_a_clear_message():
         with subprocess.Popen(words, stderr=subprocess.PIPE, text=True) as command, listener.accept()[0] as client:
             assert client.recv(100) == b"kiln members\r\n"
             client.sendall(b"CLIENT_ERROR kiln: this node is alone\r\n")
-            assert client.recv(100) == b"kiln restart\r\n"
-            client.sendall(b"CLIENT_ERROR kiln: unknown verb; hotkeys [n=N], leave are known\r\n")
+            for request in (b"kiln restart status\r\n", b"kiln restart\r\n"):
+                assert client.recv(100) == request
+                client.sendall(b"CLIENT_ERROR kiln: unknown verb; hotkeys [n=N], leave are known\r\n")
             assert "it runs an older release" in command.communicate(timeout=20)[1]
 
 
