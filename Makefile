@@ -1,12 +1,12 @@
 # Every task of the project by name; each is a script in scripts/ that can be run by itself.
 
-.PHONY: test-asan test-tsan fuzz-night help build package package-test run demo test check clients apps one-hop chart restarts bench bench-peers lint setup install completions manuals asan tsan fuzz simulate soak mutants torture torture-teeth soak-node
+.PHONY: test-asan test-tsan fuzz-night help build package package-test run demo test test-full test-stress release-check check clients apps one-hop chart restarts bench bench-peers lint setup install completions manuals asan tsan fuzz simulate soak mutants torture torture-teeth soak-node
 .DEFAULT_GOAL := help
 
 ARGS ?=
 
 help:  ## list the tasks
-	@grep -E '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 14
+	@grep -E '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 15
 
 build:  ## install build dependencies and build .build/release/kiln, which runs without Swift
 	scripts/setup build
@@ -26,11 +26,17 @@ package-test:  ## pre-release checks: the package on plain Debian, the image bui
 demo:  ## run a three-node demo that copies a hot key, kills a node and reads from a near node
 	scripts/demo
 
-test:  ## install test dependencies, lint, build and run every test; ends with "N passed, N failed, N skipped"
+test:  ## build every part and test it quickly; ends with "N passed, N failed, N skipped"
 	scripts/test
 
-check:  ## the quick check for everyday work: lint, the Swift tests and a few simulated seeds
-	scripts/check
+test-full:  ## run the other tests of CI, as root; PART=standalone, clusters, tools or simulator runs one part
+	scripts/test-full $(PART)
+
+test-stress:  ## run the server tests of `make test` ten times beside two busy loops
+	scripts/test-stress
+
+release-check:  ## run the long checks that have not passed on this commit, and record them; PART=tsan runs one
+	scripts/release-check $(PART)
 
 bench:  ## benchmark Kiln against memcached
 	scripts/bench $(ARGS)
@@ -53,10 +59,11 @@ chart:  ## run the Helm chart's pods as processes: install, scale, upgrade, lose
 restarts:  ## restart nodes in place 100 times under load, and measure the pause with 10 million items; ARGS="-k pause"
 	scripts/restarts $(ARGS)
 
-lint: setup  ## run only the style checks
+lint:  ## run only the style checks
+	scripts/setup test
 	scripts/lint
 
-setup:  ## install what the tests need: Debian packages and a Python environment in .venv
+setup:  ## install what `make test-full` needs: Debian packages and a Python environment in .venv
 	scripts/setup
 
 install:  ## install the output of `make build`; PREFIX=/usr/local, SYSCONFDIR=/etc and DESTDIR= set the paths
@@ -94,11 +101,10 @@ soak-node:  ## run mixed load with node churn for TIME=3600 seconds and check fo
 simulate:  ## run a few hundred seeds of each simulated cluster; ARGS="--seeds 1-2000" runs more
 	scripts/simulate $(ARGS)
 
-soak:  ## run thousands of seeds of each simulation and all planted bugs; takes a night
-	scripts/soak
-
 mutants:  ## plant bugs in copies of the pure modules and check that the simulator finds each
 	scripts/mutants $(ARGS)
 
+check: test
+soak: release-check
 test-asan: asan
 test-tsan: tsan

@@ -21,13 +21,20 @@ let switched: [SwiftSetting] =
 /// Optimising them takes longer than it saves, as no cache request passes through them.
 let unoptimised: [SwiftSetting] = [.unsafeFlags(["-Onone"])]
 
+/// scripts/build-tests turns optimisation off for all packages, and these flags turn it back on.
+///
+/// The tests then need not wait for the optimisation of SwiftNIO and the argument parser.
+let optimised: [SwiftSetting] =
+    Context.environment["KILN_TEST_BUILD"] == nil
+    ? [] : [.unsafeFlags(["-Xfrontend", "-O", "-Xfrontend", "-enable-default-cmo"])]
+
 let logging = Target.Dependency.product(name: "Logging", package: "swift-log")
 let argumentParser = Target.Dependency.product(
     name: "ArgumentParser", package: "swift-argument-parser")
 
 /// Returns a module in a folder of Sources.
 func module(
-    _ path: String, _ dependencies: [Target.Dependency] = [], settings: [SwiftSetting] = []
+    _ path: String, _ dependencies: [Target.Dependency] = [], settings: [SwiftSetting] = optimised
 ) -> Target {
     .target(
         name: String(path.drop { $0 != "/" }.dropFirst()), dependencies: dependencies,
@@ -123,7 +130,7 @@ let package = Package(
             [
                 "Primitives", "Storage", "Placement", "SWIM", "Raft", "Coherence", "ControlPlane",
                 "Routing", "TLS", "TextFiles", "Handover", "CLinux", "COpenSSL", logging,
-            ], settings: switched),
+            ], settings: optimised + switched),
         module("Tools/ToolClient", ["Primitives", "MemcacheProtocol", "TLS", "CLinux"]),
         // Rank 6
         module(
@@ -141,7 +148,7 @@ let package = Package(
                 "Primitives", "MemcacheProtocol", "Storage", "HotKeys", "Placement", "SWIM", "Raft",
                 "Coherence", "ControlPlane", "ClientLearning", "Routing", "TLS", "NodeTransport",
                 "CLinux", logging,
-            ], settings: switched),
+            ], settings: optimised + switched),
         module(
             "Node/NodeMemory",
             ["Primitives", "Storage", "NearRegion", "NodeTransport", "CLinux", logging]),
@@ -286,7 +293,7 @@ let package = Package(
         // Clients that hash their keys, and a model of a cluster that learns from them.
         .target(
             name: "HashingClients", dependencies: ["ClientLearning", "Placement", "Primitives"],
-            path: "Tests/Support/HashingClients", swiftSettings: strict),
+            path: "Tests/Support/HashingClients", swiftSettings: strict + optimised),
         // Runs scripted scenarios against a single state machine.
         .target(name: "TestScripts", path: "Tests/Support/TestScripts", swiftSettings: strict),
         // Programs that read a simulated node's memory.
@@ -299,7 +306,7 @@ let package = Package(
                 "HotKeys", "Coherence", "NearRegion", "DataPlane", "ControlPlane", "Routing",
                 "CNearReader", "HashingClients", "Handover",
             ],
-            path: "Tests/Simulation/ClusterSimulator", swiftSettings: strict),
+            path: "Tests/Simulation/ClusterSimulator", swiftSettings: strict + optimised),
         .executableTarget(
             name: "kiln-simulate", dependencies: ["ClusterSimulator"],
             path: "Tests/Simulation/Simulate", swiftSettings: strict),

@@ -22,6 +22,15 @@ def pytest_configure(config: pytest.Config) -> None:
         isolate_this_process()
 
 
+@pytest.hookimpl(tryfirst=True)
+def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
+    """Marks the tests that quick-tests.txt names, by their file, their function or their case."""
+    quick = set(Path(__file__).with_name("quick-tests.txt").read_text().splitlines())
+    for item in items:
+        if quick & {item.nodeid, item.nodeid.partition("[")[0], item.nodeid.partition("::")[0]}:
+            item.add_marker(pytest.mark.quick)
+
+
 def pytest_sessionstart(session: pytest.Session) -> None:
     if kind_under_test() == "kiln" and not kiln_binary().exists():
         raise pytest.UsageError(

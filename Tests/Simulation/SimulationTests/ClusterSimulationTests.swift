@@ -2,8 +2,7 @@ import Testing
 
 @testable import ClusterSimulator
 
-/// Runs a few seeds with assertions on; `scripts/test` runs many in a release build of
-/// `kiln-simulate`.
+/// Runs a few seeds; `scripts/simulate` runs many, and `scripts/planted-bugs` the planted bugs.
 @Suite struct ClusterSimulationTests {
     @Test(arguments: [1, 3, 5])
     func everyPropertyHolds(nodes: Int) {
@@ -37,16 +36,6 @@ import Testing
         let second = SimulatedProtocol.cluster.run(options)
         #expect(first.digest == second.digest && first.ticks == second.ticks)
         #expect(first.coverage == second.coverage)
-    }
-
-    /// Bugs that show at once; all are planted by `scripts/soak`.
-    @Test(arguments: [PlantedBug.noServeLease, .minVersionIgnored, .installedTooEarly])
-    func plantedBugsAreFound(_ bug: PlantedBug) {
-        let found = (UInt64(1)...30).contains { seed in
-            let options = SimulationOptions(seed: seed, nodes: 3, seconds: 30, bug: bug)
-            return SimulatedProtocol.cluster.run(options).violation != nil
-        }
-        #expect(found)
     }
 
     // MARK: The promise

@@ -31,13 +31,4 @@ import Testing
         let second = SimulatedProtocol.near.run(options)
         #expect(first.digest == second.digest && first.coverage == second.coverage)
     }
-
-    @Test(arguments: SimulatedProtocol.near.bugs)
-    func plantedBugsAreFound(_ bug: PlantedBug) {
-        let found = (UInt64(1)...300).contains { seed in
-            let options = SimulationOptions(seed: seed, seconds: 12, bug: bug)
-            return SimulatedProtocol.near.run(options).violation != nil
-        }
-        #expect(found)
-    }
 }

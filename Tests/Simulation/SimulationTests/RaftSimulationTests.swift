@@ -2,8 +2,7 @@ import Testing
 
 @testable import ClusterSimulator
 
-/// Runs a few seeds with assertions on; `scripts/test` runs many in a release build of
-/// `kiln-simulate`.
+/// Runs a few seeds; `scripts/simulate` runs many, and `scripts/planted-bugs` the planted bugs.
 @Suite struct RaftSimulationTests {
     @Test(arguments: [3, 5, 7])
     func everyPropertyHolds(nodes: Int) {
@@ -44,15 +43,5 @@ import Testing
         #expect(quiet.digest == traced.digest)
         #expect(quiet.journal.isEmpty && traced.journal.count > 1_000)
         #expect(traced.journal.contains { $0.contains("drill:") })
-    }
-
-    /// Bugs that show at once; all are planted by `scripts/test`.
-    @Test(arguments: [PlantedBug.sendsOvertakeDisk, .readFromLocalState, .answerBeforeCommit])
-    func plantedBugsAreFound(_ bug: PlantedBug) {
-        let found = (UInt64(1)...10).contains { seed in
-            let options = SimulationOptions(seed: seed, nodes: 5, seconds: 5, bug: bug)
-            return SimulatedProtocol.raft.run(options).violation != nil
-        }
-        #expect(found)
     }
 }

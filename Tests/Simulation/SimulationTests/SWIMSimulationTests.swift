@@ -2,8 +2,7 @@ import Testing
 
 @testable import ClusterSimulator
 
-/// Runs a few seeds with assertions on; `scripts/test` runs many in a release build of
-/// `kiln-simulate`.
+/// Runs a few seeds; `scripts/simulate` runs many, and `scripts/planted-bugs` the planted bugs.
 @Suite struct SWIMSimulationTests {
     /// Seven seeds: one for each drill.
     @Test(arguments: UInt64(0)..<7, [5, 10])
@@ -19,14 +18,5 @@ import Testing
         let first = SimulatedProtocol.swim.run(options)
         let second = SimulatedProtocol.swim.run(options)
         #expect(first.digest == second.digest && first.coverage == second.coverage)
-    }
-
-    @Test(arguments: SimulatedProtocol.swim.bugs)
-    func plantedBugsAreFound(_ bug: PlantedBug) {
-        let found = (UInt64(1)...12).contains { seed in
-            let options = SimulationOptions(seed: seed, nodes: 5, seconds: 2, bug: bug)
-            return SimulatedProtocol.swim.run(options).violation != nil
-        }
-        #expect(found)
     }
 }

@@ -67,11 +67,6 @@ def test_replay(server: Server, case: Case) -> None:
         assert connection.get(b"http") is None
 
 
-@pytest.mark.parametrize("row", sorted(NOT_APPLICABLE), ids=lambda row: f"row{row:02}")
-def test_not_applicable(row: int) -> None:
-    pytest.skip(NOT_APPLICABLE[row])
-
-
 def test_every_row_is_accounted_for() -> None:
     """All 31 rows are replayed, tested elsewhere by a test that exists, or marked with a reason."""
     rows = {case.row for case in CASES} | set(NOT_APPLICABLE) | set(TESTED_ELSEWHERE)

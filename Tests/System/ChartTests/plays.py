@@ -1,4 +1,4 @@
-"""The life of a chart's release, under traffic. `make chart` runs this file; its name keeps it out of `make test`.
+"""The life of a chart's release, under traffic. `make chart` runs this file; its name keeps it out of the other tiers.
 
 A node that gets no CPU for a second is taken for dead, so these plays need a machine that is not overloaded.
 """

@@ -5,7 +5,6 @@ import subprocess
 from collections.abc import Callable
 from pathlib import Path
 
-import pylibmc
 import pytest
 
 from blackbox import binary, binary_script, forwarded
@@ -237,6 +236,8 @@ def test_binary_alone(start_server: Callable[..., Server]) -> None:
 
 
 def test_libmemcached(server: Server, tmp_path: Path) -> None:
+    import pylibmc  # Not at the top, because `make test` runs the other tests without it.
+
     client = pylibmc.Client([server.name], binary=True)
     assert client.set("k", "v") and client.get("k") == "v"
     assert client.set_multi({str(n): n for n in range(100)}) == []

@@ -83,7 +83,6 @@ def test_the_next_one_fills_when_the_winner_is_gone(node: Server, timing: Timing
 
 
 @pytest.mark.timed
-@pytest.mark.sample
 def test_whoever_has_waited_long_enough_is_told_so(node: Server) -> None:
     with node.connect() as winner, node.connect() as loser:
         assert winner.ask_line(b"mg k N30 L60000\r\n") == b"HD W"

@@ -40,7 +40,7 @@ def three():  # noqa: ANN201
     [
         ("leader", LOADED),
         pytest.param("leader", IDLE, marks=pytest.mark.timed),
-        pytest.param("follower", IDLE, marks=[pytest.mark.timed, pytest.mark.sample]),
+        pytest.param("follower", IDLE, marks=pytest.mark.timed),
     ],
     ids=str,
 )

@@ -44,7 +44,6 @@ def test_losers_wait_at_their_own_nodes(cluster: Cluster, timing: Timing) -> Non
 
 
 @pytest.mark.timed
-@pytest.mark.sample
 @pytest.mark.parametrize("home", [0, 1], ids=["through the owner", "through another node"])
 def test_a_lease_ends_with_its_client(cluster: Cluster, home: int) -> None:
     key = key_of(cluster, 0, f"gone{home}-")

@@ -228,7 +228,6 @@ def test_a_killed_leader_costs_nobody_its_lock_or_its_place(mortal: Cluster, tim
 
 
 @pytest.mark.timed
-@pytest.mark.sample
 def test_a_killed_nodes_lock_ends(mortal: Cluster) -> None:
     victim, other = followers(mortal)
     with victim.connect() as holder:

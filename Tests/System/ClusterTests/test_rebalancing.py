@@ -94,7 +94,6 @@ def test_a_drain_that_cannot_go_on_says_so(three: Cluster) -> None:
 
 
 @pytest.mark.timed  # A source that is silent for half a second costs a hand-off its items.
-@pytest.mark.sample
 def test_a_drained_node_owns_nothing_and_is_taken_back(three: Cluster) -> None:
     wait_until(lambda: is_at_rest(three), "nothing moves", 60)
     with three.nodes[0].connect() as connection:

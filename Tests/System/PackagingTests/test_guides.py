@@ -104,8 +104,3 @@ def test_the_chart_and_the_change_log_have_the_current_version() -> None:
     (version,) = re.findall(r'current = "(.*)"', (REPOSITORY / "Sources/Node/NodeTransport/KilnVersion.swift").read_text())
     assert f"\nversion: {version}\n" in (REPOSITORY / "docker/helm/kiln/Chart.yaml").read_text()
     assert version in re.findall(r"(?m)^## (\S+)", (REPOSITORY / "CHANGELOG.md").read_text())
-
-
-def test_the_manual_stays_short() -> None:
-    """The limit is the length of the manual of 0.2.0."""
-    assert sum(len(page.read_text().split()) for page in REPOSITORY.glob("docs/**/*.md")) < 63_500

@@ -9,7 +9,7 @@ from blackbox.servers import REPOSITORY
 def counted(tmp_path, cases):
     results = tmp_path / "results.xml"
     results.write_text(f"<testsuites><testsuite>{cases}</testsuite></testsuites>")
-    command = [sys.executable, REPOSITORY / "scripts/junit-counts", results]
+    command = [sys.executable, REPOSITORY / "scripts/junit-counts", "--allow=no tool", results]
     return subprocess.run(command, capture_output=True, text=True, check=True)
 
 
@@ -20,11 +20,12 @@ def test_failures_errors_and_unexpected_skips_are_named(tmp_path):
         <testcase classname="a" name="passes"/>
         <testcase classname="a" name="fails"><failure message="1 != 2">test_a.py:7</failure></testcase>
         <testcase classname="b" name="breaks"><error message="no port"/></testcase>
-        <testcase classname="b" name="may_skip"><skipped message="no scripting"/></testcase>
+        <testcase classname="b" name="may_skip"><skipped message="no difference from this memcached"/></testcase>
+        <testcase classname="b" name="is_allowed"><skipped message="no tool"/></testcase>
         <testcase classname="b" name="must_run"><skipped message="no client"/></testcase>
         """,
     )
-    assert run.stdout == "1 3 1\n"
+    assert run.stdout == "1 3 2\n"
     assert run.stderr.splitlines() == [
         "FAILED: a.fails",
         "    1 != 2",

@@ -62,7 +62,6 @@ class Application(threading.Thread):
 
 
 @pytest.mark.timed  # A reply that takes 0.4 s becomes a miss, and a restart that takes 2 s counts as a crash.
-@pytest.mark.sample
 def test_nodes_with_and_without_the_key_serve_together_until_it_is_required(key):
     with InstalledCluster([1, 1, 0]) as cluster:
         *owners, keyless = cluster.nodes

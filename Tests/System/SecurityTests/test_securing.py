@@ -47,7 +47,6 @@ def reload(node, settings, **modes):
 
 
 @pytest.mark.timed  # A reply that takes 0.4 s becomes a miss, and a restart that takes 2 s counts as a crash.
-@pytest.mark.sample
 def test_a_loaded_cluster_follows_the_page(tmp_path, lines, authority, monkeypatch):
     path, near_settings = tmp_path / "near.sock", tmp_path / "near.conf"
     near_settings.write_text("insecure = true\n")

@@ -120,7 +120,6 @@ def test_a_login_has_five_seconds(server: Server, timing: Timing) -> None:
 
 
 @pytest.mark.timed
-@pytest.mark.sample
 def test_who_only_opens_connections_keeps_nobody_out(start_server: Callable[..., Server]) -> None:
     server = start_server("-t", "2", "-c", "50")
     crowd = []

@@ -154,10 +154,12 @@ extension Rule {
     private static func flagViolations(_ file: SourceFile) -> Findings {
         guard file.path.split(separator: "/").last == "Package.swift" else { return [] }
         let flags = ["unsafe" + "Flags", "-Ounchecked"]
-        // Safe, and the only way to compile the tests of a release build in minutes.
-        let harmless = "unsafe" + "Flags([\"-Onone\"])"
+        // These only choose which modules are optimised, so that the tests compile in minutes.
+        let harmless = [#""-Onone""#, #""-Xfrontend", "-O", "-Xfrontend", "-enable-default-cmo""#]
         return findings(file.lines) { line in
-            let rest = line.replacing(harmless, with: "")
+            let rest = harmless.reduce(String(line)) {
+                $0.replacing("unsafe" + "Flags([\($1)])", with: "")
+            }
             return flags.first { rest.contains($0) }.map { "\($0) in a package manifest" }
         }
     }
