@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# The steps of which scripts/test, test-full, test-stress and release-check consist. They source this file.
+# The steps of which scripts/test, test-full and test-stress consist. They source this file.
 #
 # A run ends with "N passed, N failed, N skipped", and fails if anything failed. All failures are listed again just before
 # that line, because a CI service may keep only the end of a log. A step without tests of its own counts as one test.
@@ -81,31 +81,41 @@ quick_server_tests() {
 swift_tests() {
     announce "Swift tests: $1"
     "$binaries/kilnPackageTests.xctest" --testing-library swift-testing --xunit-output "$results/$1.xml" "${@:2}" 2>&1 |
-        grep --line-buffered -v -e '^◇' -e '^✔ Test [^r]' -e '^✔ Test r[^u]'
-    count "${PIPESTATUS[0]}" "$results/$1.xml"
+        tee "$results/$1.txt" | grep --text --line-buffered -e '^✔ Suite' -e '^✔ Test run with' -e '^✘' -e '^↳'
+    local status=${PIPESTATUS[0]}
+    # A crash leaves no results, only its last words.
+    if ((status > 1)); then tail -n 20 "$results/$1.txt" | tee -a "$failures"; fi
+    count "$status" "$results/$1.xml"
 }
 
 # seeds PROTOCOL RANGE ARGUMENT...: runs simulated clusters, and counts each seed as a test.
-# Only scripts/simulate has enough seeds to reach every rare event, so events that were never met do not count here.
+# Few seeds do not reach every rare event, so that is required only with `coverage=required` before the call.
 seeds() {
     announce "simulator: $*"
-    local output good bad
+    local output good bad status
     output=$("$KILN_SIMULATE" --protocol "$1" --seeds "$2" "${@:3}" 2>&1)
+    status=$?
     read -r good bad < <(awk '/ seeds passed, / { p += $1; f += $4 } END { print p+0, f+0 }' <<<"$output")
     echo "$good seeds passed, $bad seeds failed"
     passed=$((passed + good)) failed=$((failed + bad))
     grep -E "FAILED|replay" <<<"$output" | tee -a "$failures"
-    if ((good + bad == 0)); then fail "the simulator ended early: $*: $(tail -n 3 <<<"$output")"; fi
+    if [[ ${coverage:-} == required ]] && grep "NEVER MET" <<<"$output"; then fail "the seeds miss a rare event: $*"; fi
+    if ((good + bad == 0 || status > 1)); then fail "the simulator ended early: $*: $(tail -n 3 <<<"$output")"; fi
 }
 
 # Lets an ordinary user create networks and mounts, as root of a user namespace.
 prepare_namespaces() {
+    # A kernel may also lack IPv6, or modules that an ordinary user cannot load.
+    if [[ -z ${CI:-} ]]; then
+        allowed_skips+=("this machine has no IPv6" "network namespaces need root" "no network namespaces" "no nftables")
+    fi
     if ((EUID == 0)); then return; fi
-    server_prefix=(unshare --map-root-user --net --mount sh -c 'mount -t tmpfs run /run && ip link set lo up && exec "$@"' sh)
+    # LOGNAME keeps pytest out of root's temporary directory.
+    server_prefix=(env "LOGNAME=$(id -un)" unshare --map-root-user --net --mount
+        sh -c 'mount -t tmpfs run /run && ip link set lo up && exec "$@"' sh)
     if "${server_prefix[@]}" true 2>/dev/null; then return; fi
     server_prefix=()
-    echo "This system allows no user namespaces, so the tests that cut networks are skipped. Root can run them."
-    if [[ -z ${CI:-} ]]; then allowed_skips+=("network namespaces need root"); fi
+    echo "This system allows no user namespaces, so the tests that need one are skipped. Root can run them."
 }
 
 # build_for_tests PACKAGES: installs a set of packages (scripts/setup), and builds. Ends the run if that fails.

@@ -13,7 +13,7 @@ from blackbox.network import isolate_this_process
 from blackbox.servers import LOGIN, Server, failed_assertions, kiln_binary, kind_under_test
 from blackbox.timing import IDLE, LOADED, Timing
 
-#: What `make test` gives a server: small, one loop.
+#: The default flags of a server: small, with one loop.
 DEFAULT_FLAGS = ("-m", "64", "-t", "1")
 
 
