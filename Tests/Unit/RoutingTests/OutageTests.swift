@@ -364,7 +364,7 @@ import Testing
         // The owner may still get the write, because its clock has not jumped.
         pass(700, awake: [1])
         let beginning = bench.take(client)
-        #expect(!beginning.hasSuffix("\n"))
+        #expect(beginning.utf8.last != UInt8(ascii: "\n"))
         pass(200, awake: [1])
         #expect(beginning + bench.take(client) == "STORED\r\n")
     }
