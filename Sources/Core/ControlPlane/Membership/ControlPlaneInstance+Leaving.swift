@@ -97,6 +97,10 @@ extension ControlPlaneInstance {
         else { return nil }
         let successor = topology.members.first { member in
             guard let known = swim.member(member.id), member.weight == 0 else { return false }
+            // If this node is the only voter, a member that cannot take its vote could not serve.
+            if raft.configuration.voters == [id], leaderState?.entry(member.id)?.hasDisk == false {
+                return false
+            }
             let weight = overrides.weight(of: member.id) ?? Int(known.metadata.weight)
             return weight > 0 && known.status == .alive && known.bootID == member.bootID
         }

@@ -31,10 +31,13 @@ extension WholeCluster {
     ) throws(Finding) -> Bool {
         guard let topology = node.process?.control.topology else { return true }
         let isLastOwner = !topology.members.contains { $0.id != node.id && $0.weight > 0 }
+        // A drained node that can vote takes over from the last owner.
+        let hasSuccessor = nodes.contains { $0 !== node && $0.weight > 0 && couldVote($0) }
         let hasReplacement = nodes.count { $0 !== node && couldVote($0) } >= 3
         world.note("drill: \(node.name) leaves for good")
         try beginStop(of: node.index)
-        let end = world.now + (isLastOwner ? Self.lastLeavingTime : Self.leavingTime)
+        let end =
+            world.now + (isLastOwner && !hasSuccessor ? Self.lastLeavingTime : Self.leavingTime)
         while node.process != nil, world.now < end {
             try run(until: world.now + 1_000_000)
             guard let leader, let raft = nodes[leader].process?.control.raft,
