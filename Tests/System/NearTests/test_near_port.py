@@ -23,7 +23,7 @@ def listening_ports(node):
 
 
 def entry(owner, name):
-    return next(member for member in owner.verb("members")["members"] if member["name"] == name)
+    return wait_until(lambda: [m for m in owner.verb("members")["members"] if m["name"] == name], f"{name} joins")[0]
 
 
 def peer_port(owner, name):
