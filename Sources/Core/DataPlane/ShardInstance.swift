@@ -1,7 +1,9 @@
 // One shard: its storage plus the semantics of every keyed command. The semantics follow memcached
 // 1.6, and this module uses "hit", "miss" and "win" as memcached's doc/protocol.txt does.
 public import Coherence
+package import Handover
 public import MemcacheProtocol
+import Placement
 public import Primitives
 public import Storage
 
@@ -284,5 +286,123 @@ extension ShardInstance {
         guard watching.contains(.fetchers) else { return }
         events.record(
             .fetched(status: status), key: key, size: size, slabClass: item == nil ? 0 : 1)
+    }
+}
+
+// MARK: Restarts in place
+
+// Passes a shard's fences and fill leases to the next process in a restart in place.
+
+extension ShardInstance {
+    /// Returns the fences and fill leases, which are not stored with the items.
+    package mutating func handOver(at now: Instant) -> HandedShard {
+        var handed = HandedShard()
+        (handed.fences, handed.fenceFloor) = (fences.all, fences.floor)
+        handed.fills = fills.all(at: now)
+        return handed
+    }
+
+    /// Takes over the previous process's fences and fill leases of this shard's keys.
+    package mutating func inherit(_ handed: HandedShard, at now: Instant) {
+        fences.raiseFloor(to: handed.fenceFloor)
+        for fence in handed.fences { fences.raise(fence.hash, to: fence.token) }
+        for fill in handed.fills { fills.inherit(fill, at: now) }
+    }
+}
+
+// MARK: Resuming
+
+// Starts a shard on a store that may hold the items of a previous process.
+
+extension ShardInstance {
+    /// Creates a shard whose versions continue from those of the previous process, if any.
+    ///
+    /// Without one it starts in epoch 0. CAS uniques on a standalone node then start at 1, which
+    /// suits clients that read only 32 bits.
+    ///
+    /// - Parameters:
+    ///   - store: The shard's storage, empty or reopened.
+    ///   - index: The shard's index in the node.
+    ///   - leastCounter: The lowest initial version counter, which is nonzero only in tests.
+    public init(resuming store: consuming Store, index: Int, leastCounter: UInt64 = 0) {
+        let latest = store.latestVersion.value
+        self.init(
+            store: store, epoch: latest >> Version.counterBits, index: index,
+            counter: max(leastCounter, latest & (1 << Version.counterBits - 1)))
+    }
+}
+
+// MARK: Changes
+
+// The one exit of every command that may have changed an item.
+//
+// A command counts even if it found no item. The key's previous owner may still have one, and must
+// not keep it when it returns.
+
+extension ShardInstance {
+    /// True if changed keys must be recorded.
+    private var recordsChanges: Bool {
+        @inline(__always) mutating get {
+            isHandingOff || changes.isActive || backups.source.isActive
+        }
+    }
+
+    /// Reports a possible change of a key to its fill lease, hand-offs, backup and returning nodes.
+    @inline(__always)
+    mutating func didChange(_ key: RawSpan, _ hash: KeyHash, _ now: Moment) {
+        if fills.isActive { reviewFill(key, hash, now) }
+        if recordsChanges { recordChange(key, hash) }
+    }
+
+    /// Reports a command that has run, unless it only read its item.
+    @inline(__always)
+    mutating func didRun(
+        _ command: borrowing Command, _ result: CommandResult, _ key: RawSpan, _ hash: KeyHash,
+        _ now: Moment
+    ) {
+        if result.outcome == .miss || result.outcome == .notStored, command.mayChangeItem {
+            removeOutdated(key, hash, now)
+        }
+        guard command.verb == .metaGet else {
+            if fills.isActive || recordsChanges, command.mayChangeItem { didChange(key, hash, now) }
+            return
+        }
+        // A meta get grants and ends fill leases itself.
+        if recordsChanges, mayHaveChanged(command.meta, key, hash, now) { recordChange(key, hash) }
+    }
+
+    @inline(never)
+    private mutating func mayHaveChanged(
+        _ metaGet: MetaArguments, _ key: RawSpan, _ hash: KeyHash, _ now: Moment
+    ) -> Bool {
+        if metaGet.has("T") || metaGet.has("E") { return true }
+        // Other meta gets change an existing item only if they acquire its fill lease.
+        let item = store.find(key, hash, now)
+        return item?.attributes.state.isLeased ?? (metaGet.has("N") || metaGet.has("R"))
+    }
+
+    @inline(never)
+    private mutating func recordChange(_ key: RawSpan, _ hash: KeyHash) {
+        changes.record(hash)
+        store.noteChange(hash)
+        backups.source.recordChange(key, hash)
+        for place in handOffs.indices where handOffs[place].arcs.contains(key, hash) {
+            handOffs[place].recordChange(key)
+        }
+    }
+
+    /// Ends the fill lease of a key whose item has changed.
+    ///
+    /// Either the key has been filled, or the value being fetched is now stale.
+    @inline(never)
+    private mutating func reviewFill(_ key: RawSpan, _ hash: KeyHash, _ now: Moment) {
+        guard let token = fills.token(of: hash) else { return }
+        if let item = store.find(key, hash, now),
+            case let attributes = store.attributes(of: item), attributes.state.contains(.won)
+        {
+            if attributes.cas != token { fills.updateToken(hash, token: attributes.cas) }
+            return
+        }
+        fills.end(hash)
     }
 }

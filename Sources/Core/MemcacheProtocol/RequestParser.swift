@@ -133,3 +133,189 @@ public struct RequestParser: Sendable {
         }
     }
 }
+
+// MARK: Locks
+
+// Kiln's own commands for locks, in the style of the meta commands: `ml` acquires and renews, `mu`
+// releases.
+
+extension RequestParser {
+    /// `ml <name> [T<seconds>] [W<milliseconds>] [O<opaque>]`, `ml <name> C<token> [T<seconds>]`
+    /// and `mu <name> C<token>`.
+    func lock(
+        _ verb: Verb, _ line: inout LineReader, _ command: inout Command
+    ) -> ProtocolError? {
+        command.verb = verb
+        command.key = line.next()
+        if command.key.isEmpty { return ProtocolError(.badFormat) }
+        if command.key.count > ProtocolLimits.keyBytes { return ProtocolError(.keyTooLong) }
+        command.arguments = line.rest()
+        while true {
+            let word = line.next()
+            if word.isEmpty { break }
+            let letter = ByteScan.byte(line.base, word.lowerBound)
+            if letter >= 127 || command.meta.letters & MetaArguments.bit(letter) != 0 {
+                return ProtocolError(.duplicateFlag)
+            }
+            let argument = Range(uncheckedBounds: (word.lowerBound &+ 1, word.upperBound))
+            if let reason = takeLockFlag(letter, argument, line.base, &command) {
+                return ProtocolError(reason)
+            }
+            command.meta.insert(letter)
+        }
+        let needsToken = verb == .unlock || command.meta.has("C")
+        guard needsToken else { return nil }
+        let allowed = MetaArguments.bit(UInt8(ascii: "C")) | MetaArguments.bit(UInt8(ascii: "O"))
+        let time = verb == .lock ? MetaArguments.bit(UInt8(ascii: "T")) : 0
+        guard command.meta.has("C"), command.meta.letters & ~(allowed | time) == 0 else {
+            return ProtocolError(.badLockFlags)
+        }
+        return nil
+    }
+
+    private func takeLockFlag(
+        _ letter: UInt8, _ argument: Range<Int>, _ base: UnsafeRawPointer, _ command: inout Command
+    ) -> ProtocolError.Reason? {
+        let number = DecimalNumber.unsigned(base, argument)
+        switch letter {
+        case UInt8(ascii: "T"):
+            guard let number, ProtocolLimits.lockSeconds.contains(number) else {
+                return .badLockTime
+            }
+            command.exptime = Int64(number)
+        case UInt8(ascii: "W"):
+            guard let number, number <= ProtocolLimits.lockWaitMilliseconds else {
+                return .badLockTime
+            }
+            command.number = number
+        case UInt8(ascii: "C"):
+            guard let number else { return .badFlagNumber }
+            command.meta.compareCAS = number
+        case UInt8(ascii: "O"):
+            if argument.count >= ProtocolLimits.opaqueBytes { return .opaqueTooLong }
+        default: return .invalidFlag
+        }
+        return nil
+    }
+}
+
+// MARK: Plain meta gets
+
+// A single-pass fast path for the most common meta get: `mg <key>` followed by flags without
+// arguments.
+
+extension RequestParser {
+    /// The `mg` flags that take no argument and do not affect parsing.
+    private static let plainFlags =
+        MetaArguments.bit(0x63) | MetaArguments.bit(0x66) | MetaArguments.bit(0x68)  // c f h
+        | MetaArguments.bit(0x6B) | MetaArguments.bit(0x6C) | MetaArguments.bit(0x71)  // k l q
+        | MetaArguments.bit(0x73) | MetaArguments.bit(0x74) | MetaArguments.bit(0x75)  // s t u
+        | MetaArguments.bit(0x76)  // v
+
+    /// Parses `mg <key>` if all its flags are in `plainFlags`.
+    ///
+    /// For any other line, this changes nothing and returns false, so the general parser takes
+    /// over.
+    @inline(__always)
+    func plainMetaGet(
+        _ base: UnsafeRawPointer, _ start: Int, _ count: Int, _ command: inout Command
+    ) -> Bool {
+        let head = UInt32(littleEndian: base.loadUnaligned(fromByteOffset: start, as: UInt32.self))
+        guard head & 0xFF_FFFF == 0x20_67_6D else { return false }  // "mg "
+        let keyStart = start &+ 3
+        let limit = min(count, keyStart &+ ProtocolLimits.keyBytes &+ 64)
+        let keyEnd = ByteScan.stop(base, from: keyStart, limit: limit)
+        let keyCount = keyEnd &- keyStart
+        guard keyCount > 0 && keyCount <= ProtocolLimits.keyBytes else { return false }
+        var letters: UInt64 = 0
+        var offset = keyEnd
+        while limit &- offset >= 2 {
+            let first = ByteScan.byte(base, offset)
+            let second = ByteScan.byte(base, offset &+ 1)
+            if first == ByteScan.carriageReturn && second == ByteScan.lineFeed {
+                command.begin(.metaGet, lineCount: offset &+ 2 &- start)
+                command.key = Range(uncheckedBounds: (keyStart, keyEnd))
+                command.arguments = Range(uncheckedBounds: (min(keyEnd &+ 1, offset), offset))
+                command.meta.letters = letters
+                command.noreply = command.meta.isQuiet
+                return true
+            }
+            let bit = MetaArguments.bit(second)
+            guard first == ByteScan.space && bit & Self.plainFlags != 0 && letters & bit == 0 else {
+                return false
+            }
+            letters |= bit
+            offset &+= 2
+        }
+        return false
+    }
+}
+
+// MARK: Classic commands
+
+// The classic commands on one key without a data block: incr, decr, touch, delete.
+
+extension RequestParser {
+    /// `incr|decr <key> <delta> [noreply]`.
+    func arithmetic(
+        _ verb: Verb, _ line: inout LineReader, _ command: inout Command
+    ) -> ProtocolError? {
+        command.verb = verb
+        let argument = keyAndArgument(&line, &command)
+        if argument.isEmpty { return ProtocolError(.badFormat) }
+        if command.key.count > ProtocolLimits.keyBytes { return ProtocolError(.keyTooLong) }
+        guard let number = DecimalNumber.amount(line.base, argument) else {
+            return ProtocolError(.invalidDelta)
+        }
+        command.number = number
+        return nil
+    }
+
+    /// `touch <key> <exptime> [noreply]`.
+    func touch(_ line: inout LineReader, _ command: inout Command) -> ProtocolError? {
+        command.verb = .touch
+        let argument = keyAndArgument(&line, &command)
+        if argument.isEmpty { return ProtocolError(.badFormat) }
+        if command.key.count > ProtocolLimits.keyBytes { return ProtocolError(.keyTooLong) }
+        guard let exptime = DecimalNumber.seconds(line.base, argument) else {
+            return ProtocolError(.invalidExptime)
+        }
+        command.exptime = exptime
+        return nil
+    }
+
+    /// Reads a key and one argument, returning an empty range if the argument is missing; extra
+    /// words before `noreply` are ignored.
+    @inline(__always)
+    private func keyAndArgument(
+        _ line: inout LineReader, _ command: inout Command
+    ) -> Range<Int> {
+        command.key = line.next()
+        let argument = line.next()
+        if !argument.isEmpty {
+            command.noreply = line.isNoreply(line.last(from: argument, number: 3))
+        }
+        return argument
+    }
+
+    /// `delete <key> [<time>] [noreply]`; the time is obsolete and is ignored.
+    ///
+    /// A line with more words is rejected, because it looks like a list of keys, of which memcached
+    /// would delete only the first. A key named `noreply` does not suppress the reply. (memcached
+    /// mistakes that key for the option and leaves the client waiting.)
+    func delete(_ line: inout LineReader, _ command: inout Command) -> ProtocolError? {
+        command.verb = .delete
+        command.key = line.next()
+        if command.key.isEmpty { return ProtocolError(.badFormat) }
+        let second = line.next()
+        if !second.isEmpty {
+            let third = line.next()
+            let last = third.isEmpty ? second : line.last(from: third, number: 4)
+            command.noreply = line.isNoreply(last)
+            if !third.isEmpty && (last != third || !command.noreply) {
+                return ProtocolError(.badFormat)
+            }
+        }
+        return command.key.count > ProtocolLimits.keyBytes ? ProtocolError(.keyTooLong) : nil
+    }
+}

@@ -312,3 +312,85 @@ extension RaftInstance {
     /// Returns the entry at `index`; nil if it is absent or compacted.
     public func entry(at index: LogIndex) -> Entry? { log.entry(at: index) }
 }
+
+// MARK: Leadership transfer
+
+// Leadership transfer (dissertation 3.10): the leader stops accepting proposals, brings the
+// target's log up to date, and tells it to start an election immediately.
+
+extension RaftInstance {
+    mutating func transfer(to wanted: NodeID?, at now: Instant, _ effects: inout [Effect]) {
+        guard let leading = leadership, leading.transfer == nil,
+            let target = wanted ?? bestVoter, target != id, configuration.voters.contains(target)
+        else { return }
+        leadership?.transfer = Transfer(
+            target: target, deadline: now.advanced(by: settings.loyalty))
+        continueTransfer(with: target, &effects)
+    }
+
+    /// Tells the target to start an election once it has the whole log.
+    mutating func continueTransfer(with node: NodeID, _ effects: inout [Effect]) {
+        guard let leading = leadership, let transfer = leading.transfer,
+            transfer.target == node, !transfer.isTold, let position = leading.position(of: node),
+            leading.peers[position].match == log.lastIndex
+        else { return }
+        leadership?.transfer?.isTold = true
+        send(.timeoutNow, to: node, &effects)
+    }
+
+    /// Aborts a transfer that takes too long.
+    ///
+    /// "If leadership transfer does not complete after about an election timeout, the prior leader
+    /// aborts the transfer and resumes accepting client requests."
+    mutating func expireTransfer(at now: Instant) {
+        guard let deadline = leadership?.transfer?.deadline, now >= deadline else { return }
+        leadership?.transfer = nil
+    }
+
+    /// Starts an election without a pre-vote, which voters would refuse while the leader is alive.
+    mutating func receiveTimeoutNow(
+        from sender: NodeID, at now: Instant, _ effects: inout [Effect]
+    ) {
+        guard case .follower(let leader) = role, leader == nil || leader == sender, mayStand else {
+            return
+        }
+        campaign(at: now, isTransfer: true, &effects)
+    }
+}
+
+// MARK: Committing
+
+// Committing entries (5.3, 5.4.2), and handing them to the state machine.
+
+extension RaftInstance {
+    /// "If there exists an N such that N > commitIndex, a majority of matchIndex[i] >= N, and
+    /// log[N].term == currentTerm: set commitIndex = N" (Figure 2).
+    ///
+    /// The leader counts itself even for entries that are not on its disk yet. That is safe because
+    /// entries are sent to followers only after the leader has written them.
+    mutating func advanceCommit(at now: Instant, _ effects: inout [Effect]) {
+        guard let leading = leadership else { return }
+        let own = log.lastIndex
+        let reached = configuration.quorumValue { voter in
+            voter == id ? own : leading.position(of: voter).map { leading.peers[$0].match } ?? 0
+        }
+        guard let reached, reached > commitIndex, log.term(at: reached) == term else { return }
+        let first = commitIndex + 1
+        commitIndex = reached
+        for index in first...reached {
+            leadership?.uncommittedBytes -= log.entry(at: index)?.weight ?? 0
+        }
+        assignReadIndexes(at: now, &effects)
+        // Send the new commit index now, so that followers can apply the entries without waiting
+        // for the next heartbeat.
+        sendAppends(evenEmpty: true, at: now, &effects)
+        leaveIfRemoved(at: now, &effects)
+    }
+
+    /// Hands committed entries to the state machine, each once and in order.
+    mutating func applyCommitted(_ effects: inout [Effect]) {
+        guard appliedIndex < commitIndex else { return }
+        effects.append(.apply(log.slice(appliedIndex + 1...commitIndex)))
+        appliedIndex = commitIndex
+    }
+}

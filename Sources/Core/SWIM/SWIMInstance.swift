@@ -291,3 +291,117 @@ extension SWIMInstance {
     /// The number of updates that are still being spread.
     public var pendingUpdateCount: Int { gossipQueue.entries.count }
 }
+
+// MARK: The local member
+
+// The local member's own state: publishing its metadata, leaving, and resolving name conflicts.
+
+extension SWIMInstance {
+    /// Publishes new metadata.
+    ///
+    /// The incarnation is incremented, so that other members can tell which metadata is newer.
+    mutating func change(_ metadata: Metadata, _ effects: inout [Effect]) {
+        do { try metadata.validate() } catch {
+            preconditionFailure("\(id) was given invalid metadata: \(error)")
+        }
+        guard metadata != myself.metadata, phase == .member else { return }
+        myself.metadata = metadata
+        raiseIncarnation(above: myself.incarnation, &effects)
+    }
+
+    mutating func setServing(_ isServing: Bool, _ effects: inout [Effect]) {
+        self.isServing = isServing
+        guard isServing, let accusation = unansweredAccusation else { return }
+        unansweredAccusation = nil
+        if phase == .member { raiseIncarnation(above: accusation, &effects) }
+    }
+
+    /// Announces that this member is leaving.
+    ///
+    /// The member stays briefly to gossip its departure and to answer pings.
+    mutating func leave(at now: Instant, _ effects: inout [Effect]) {
+        guard phase == .member else { return }
+        phase = .leaving(until: now.advanced(by: .milliseconds(settings.leaveMilliseconds)))
+        myself.status = .left
+        probes.removeAll()
+        urgent.removeAll()
+        gossipQueue.add(id)
+        gossipAt = now
+        gossipIfDue(at: now, &effects)
+    }
+
+    mutating func finishLeavingIfDue(at now: Instant, _ effects: inout [Effect]) {
+        guard case .leaving(let until) = phase, now >= until else { return }
+        phase = .silent
+        effects.append(.leaveFinished)
+    }
+
+    /// Handles an update about another process with this member's name.
+    ///
+    /// That process is either a predecessor that has exited or a duplicate that is still running.
+    /// If both are running, the earlier one tells the later one to stop.
+    mutating func handleNameConflict(
+        _ update: Update, at now: Instant, _ effects: inout [Effect]
+    ) {
+        guard update.bootID > myself.bootID, update.status.isLive, let metadata = update.metadata
+        else { return }
+        claimName(from: metadata.peer, bootID: update.bootID, at: now, &effects)
+    }
+
+    /// Tells a later process with the same name that it must stop.
+    mutating func claimName(
+        from rival: Address, bootID: UInt64, at now: Instant, _ effects: inout [Effect]
+    ) {
+        guard phase == .member, now >= nameTakenAt else { return }
+        nameTakenAt = now.advanced(by: .seconds(1))
+        effects.append(.send(message(.nameTaken(bootID: bootID)), to: rival))
+    }
+
+    /// Stops this member because an earlier process with the same name is still running.
+    mutating func receiveNameTaken(
+        _ meant: UInt64, bootID: UInt64, from sender: NodeID, _ address: Address,
+        _ effects: inout [Effect]
+    ) {
+        guard sender == id, bootID < myself.bootID, meant == myself.bootID else { return }
+        phase = .silent
+        effects.append(.nameTaken(by: address))
+    }
+}
+
+// MARK: Near nodes
+
+// Near nodes often outnumber the other, regular members, and many vanish at once when a fleet
+// shrinks. Regular members therefore probe, relay for and gossip to each other as if there were no
+// near nodes, and attend to near nodes in addition. A near node treats all members alike, so that
+// its traffic is spread over the whole cluster.
+
+extension SWIMInstance {
+    /// True if this is a near node and no regular member is known to be alive.
+    public var isStranded: Bool { myself.metadata.isNear && regular.live == regular.suspect }
+
+    /// The number of regular members that are alive or suspect, including this one if it is one.
+    var regularSize: Int { regular.live + (myself.metadata.isNear ? 0 : 1) }
+
+    /// The number of live members that take part in this member's rounds, including itself.
+    var roundSize: Int { myself.metadata.isNear ? clusterSize : regularSize }
+
+    /// The number of live members that are not part of this member's rounds.
+    var outsiderCount: Int { clusterSize - roundSize }
+
+    /// Returns true if `id` is a near node; it may be this member.
+    func isNear(_ id: NodeID) -> Bool {
+        if id == self.id { return myself.metadata.isNear }
+        return index(of: id).map { members[$0].metadata.isNear } ?? false
+    }
+
+    /// Returns true if `id` is a near node and this member is not.
+    func isOutsider(_ id: NodeID) -> Bool { !myself.metadata.isNear && isNear(id) }
+
+    /// Returns true if `id` has a turn in this member's rounds of probes and gossip.
+    func isInRounds(_ id: NodeID) -> Bool { isLive(id) && !isOutsider(id) }
+
+    /// Picks up to `count` random near nodes with this status; none if this member is one itself.
+    mutating func randomOutsiders(_ count: Int, _ status: Status) -> [Member] {
+        randomMembers(count, areOutsiders: true) { $1 == status }
+    }
+}

@@ -49,3 +49,76 @@ extension SWIMInstance {
         }
     }
 }
+
+// MARK: Encoding
+
+// Protobuf encoding of updates; the schema is Update in proto/swim.proto.
+
+extension SWIMInstance.Update {
+    /// The smallest possible ``wireBytesBound``.
+    static var wireBytesMinimum: Int { 37 }
+
+    /// An upper bound on the encoded size of this update, computed without encoding it.
+    var wireBytesBound: Int {
+        // The minimum, in bytes: tag and length 3, ID 9, incarnation 10, boot ID 11, status 2, tag
+        // and length of the accusers 2.
+        var bound = Self.wireBytesMinimum + 8 * accusers.count
+        if let metadata {
+            // Metadata, in bytes: tag and length 3, tag and length of six strings 3 each, weight 6,
+            // version 4, two flags 2 each, previous boot ID 11.
+            bound += 46 + metadata.textBytes
+            if !metadata.restrictions.isEmpty { bound += 2 }
+        }
+        return bound
+    }
+}
+
+extension SWIMInstance.Update: ProtobufMessage {
+    package static var blank: Self {
+        Self(id: NodeID(0), incarnation: 0, bootID: 0, status: .alive)
+    }
+
+    package mutating func visit(_ fields: inout ProtobufFields) throws(ProtobufError) {
+        try fields.id(1, &id)
+        try fields.int(2, &incarnation, limit: Int(Self.incarnationLimit))
+        try fields.varint(3, &bootID)
+        try fields.code(4, &status)
+        try fields.ids(5, &accusers, limit: Self.accuserLimit)
+        try fields.part(6, &metadata)
+        try fields.require(4)
+    }
+}
+
+extension SWIMInstance.Metadata: ProtobufMessage {
+    package static var blank: Self { Self(name: "", peer: "", weight: 0) }
+
+    package mutating func visit(_ fields: inout ProtobufFields) throws(ProtobufError) {
+        try fields.string(1, &name, limit: Self.limitBytes)
+        try fields.address(2, &peer)
+        try fields.address(3, &client)
+        try fields.address(4, &http)
+        try fields.string(5, &zone, limit: Self.limitBytes)
+        try fields.int(6, &weight, limit: Int(Self.weightLimit))
+        try fields.string(7, &clientIP, limit: Self.limitBytes)
+        try fields.int(8, &protocolVersion, limit: Int(UInt16.max))
+        try fields.bool(9, &isNear)
+        try fields.varint(10, &heirOf)
+        try fields.bool(11, &onlyJoins)
+        try fields.int(12, &restrictions.rawValue, limit: 127)
+        try fields.int(13, &release, limit: 99_999_999)
+        guard fields.isComplete, textBytes > Self.limitBytes else { return }
+        throw .beyondLimit(
+            field: 1, count: UInt64(textBytes), limit: Self.limitBytes, offset: fields.offset)
+    }
+}
+
+extension ProtobufFields {
+    /// Encodes or decodes an address field.
+    fileprivate mutating func address(
+        _ number: Int, _ value: inout SWIMInstance.Address
+    ) throws(ProtobufError) {
+        var text = value.text
+        try string(number, &text, limit: SWIMInstance.Address.limitBytes)
+        if !isWriting { value = SWIMInstance.Address(text) }
+    }
+}

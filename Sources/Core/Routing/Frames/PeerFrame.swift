@@ -1,5 +1,6 @@
 // The frames that nodes exchange: a fixed header and a payload. Requests and replies use the client
 // protocol as their payload, which a note about a near node's copies may precede.
+import Coherence
 public import Primitives
 
 /// The header of a message between nodes: 32 bytes, little-endian.
@@ -144,5 +145,28 @@ public struct PeerFrame: Equatable, Sendable {
         self.identifier = identifier
         self.epoch = epoch
         self.deadline = deadline
+    }
+}
+
+// MARK: Copies
+
+// Decodes what frames say about copies.
+
+extension CoherenceMessage {
+    /// Decodes a frame's payload, which must be a message from `node`.
+    init(_ payload: UnsafeRawBufferPointer, of node: NodeID) throws(PeerFrameError) {
+        guard let message = try? CoherenceMessage(protobuf: Array(payload)), message.sender == node
+        else { throw .unreadable }
+        self = message
+    }
+}
+
+extension NearNote {
+    /// Decodes the note with which a frame's payload begins.
+    init(_ frame: PeerFrame, _ payload: UnsafeRawBufferPointer) throws(PeerFrameError) {
+        guard let note = try? NearNote(protobuf: Array(payload.prefix(frame.noteCount))) else {
+            throw .unreadable
+        }
+        self = note
     }
 }

@@ -9,7 +9,7 @@
 // The next segment is the one with the highest age, weighted by ``EvictionBalance``. Each round
 // ranks ("weighs") one segment's items and drops about a quarter of the segment or more. Only a few
 // rounds in a row may requeue instead, so no put waits for long.
-internal import Primitives
+public import Primitives
 
 extension Store {
     /// Evicts the least valuable items of one segment; false if there is nothing to evict.
@@ -213,5 +213,63 @@ extension Store {
         counts.reclaimed &+= 1
         if !item.layout.wasFetched { counts.expiredUnfetched &+= 1 }
         index.end(item.word, item.mixed, isFlushed: isFlushed(item.layout))
+    }
+}
+
+// MARK: Age
+
+// Statistics that cannot be derived from the counters.
+
+extension Store {
+    /// True if storing one more new key makes the index grow.
+    public var nextInsertGrowsIndex: Bool { index.nextInsertGrows }
+
+    /// A counter that rises whenever a write has to open a segment or move items to make room.
+    public var roomCount: UInt64 { moves }
+
+    /// Returns the idle seconds of the first live item in the oldest sealed segment; 0 if none.
+    ///
+    /// This approximates memcached's `age`, the idle time of the last item in an LRU queue.
+    public func oldestSeconds(at now: Instant) -> Int {
+        var oldest: UInt32 = 0
+        var lowest = UInt64.max
+        queues.forEachHead { slot in
+            guard info(slot).pointee.sequence < lowest else { return }
+            (lowest, oldest) = (info(slot).pointee.sequence, slot)
+        }
+        guard oldest != 0 else { return 0 }
+        let end = Int(info(oldest).pointee.usedBytes)
+        var offset = 0
+        while offset < end {
+            let layout = layout(at: ItemPosition(slot: oldest, offset: offset))
+            if layout.isLive { return Int(Self.second(now) &- layout.accessSecond) }
+            offset += layout.bytes
+        }
+        return 0
+    }
+}
+
+extension Index {
+    var nextInsertGrows: Bool {
+        (itemCount &+ 1) &* 2 > bucketCount &* Self.doubledLoad
+    }
+}
+
+// MARK: Protection
+
+// Protects items that are read on other nodes, and so look unused here, from eviction.
+
+extension Store {
+    /// The bytes evicted so far, as a multiple of the store's memory.
+    public var turnover: Double {
+        Double(balance.clock.fresh + balance.clock.main) / Double(GhostClock.ticksPerMemory)
+    }
+
+    /// Marks the item with this hash as used, as ``noteUse(_:)`` does, without loading the item.
+    ///
+    /// Rarely, this marks another item instead, whose hash shares some bits.
+    public mutating func noteUse(of hash: KeyHash) {
+        guard let word = index.find(mixed(hash), where: { _ in true }) else { return }
+        if Index.frequency(word) == 0 { Index.setFrequency(word, 1) }
     }
 }

@@ -1,7 +1,9 @@
 // Feeds request samples to the hot-key detector.
+internal import ClientLearning
 internal import DataPlane
 internal import HotKeys
 internal import MemcacheProtocol
+internal import NodeControl
 internal import Placement
 internal import Primitives
 internal import Routing
@@ -65,6 +67,25 @@ extension Verb {
                 false
             }
         default: true
+        }
+    }
+}
+
+// MARK: Clients' keys
+
+// Samples the keys that clients ask this loop for, from which the leader learns how they hash.
+
+extension DataLoop {
+    /// Gives the sampler the entries that it picks from the batch, before they are executed.
+    @inline(never)
+    mutating func sampleClientKeys() {
+        while let position = oneHop.sampler.nextPick(among: batch.count) {
+            let entry = batch.entries + position
+            let connection = windows[Int(entry.pointee.window)].connection
+            oneHop.sampler.record(
+                entry.pointee.key,
+                connection: UInt64(truncatingIfNeeded: connection.pointee.number),
+                isFromPeer: connection.pointee.isPeer)
         }
     }
 }

@@ -382,3 +382,108 @@ extension ControlThread {
             .map { "STAT cluster_\($0.0) \($0.1)\r\n" }.joined() + "END\r\n"
     }
 }
+
+// MARK: Locks
+
+// Replies to lock requests and to `kiln locks`.
+
+extension ControlThread {
+    /// Cancels the request of a client that disconnected, releasing any lock granted to it.
+    func abandon(_ request: ControlRequest) {
+        let ticket = request.ticket.load(ordering: .relaxed)
+        guard requests.removeValue(forKey: ticket) != nil || request.take() != nil else { return }
+        step(.abandoned(ticket: ticket))
+    }
+
+    /// Answers `ml` and `mu`.
+    func completeLock(_ request: ControlRequest, _ outcome: Answer) {
+        let answer: ControlAnswer =
+            switch outcome {
+            case .lock(let answer): .lock(answer)
+            case .refused(let reason): .failed(text(reason))
+            case .unchanged: .badLock
+            case .unknown, .done, .incomplete: .failed("outcome unknown")
+            }
+        complete(request, answer)
+    }
+
+    // MARK: kiln locks
+
+    /// Lists the held locks and their waiter counts, as known to this node.
+    func locks() -> JSONLine {
+        var json = header()
+        let locks = instance.state.locks.locks
+        json.add("count", locks.count)
+        json.add("waiters", instance.state.locks.waiterCount)
+        json.add(
+            "locks",
+            locks.prefix(Self.shownLocks).map { lock in
+                var line = JSONLine()
+                line.add("name", node.shownName(lock.name))
+                line.add("token", Int(clamping: lock.token))
+                line.add("holder", name(of: lock.holder.caller.node))
+                line.add("connection", Int(clamping: lock.holder.caller.session))
+                line.add("ttl_s", lock.holder.seconds)
+                line.add("waiters", lock.waiters.count)
+                return line
+            })
+        return json
+    }
+
+    /// The maximum number of locks listed.
+    private static let shownLocks = 1_000
+
+    func breakLock(_ word: String, _ request: ControlRequest) {
+        guard let name = NodeVerb.key(word) else {
+            return refuse(request, "locks break: a name of 1 through 250 bytes, percent-encoded")
+        }
+        ask(.lock(LockRequest(name: name, session: 0, action: .seize)), request)
+    }
+
+    func completeBreak(_ request: ControlRequest, _ answer: LockAnswer) {
+        guard answer == .done else { return refuse(request, "nobody holds that lock") }
+        changed(instance.topology?.epoch ?? 0, request)
+    }
+}
+
+// MARK: Leaving
+
+// The verb `leave`, and what it would cost.
+
+extension ControlThread {
+    /// Stops this node, and tells the cluster not to expect it back.
+    func leave(_ request: ControlRequest) {
+        var json = JSONLine()
+        json.add("schema_version", JSONLine.schemaVersion)
+        json.add("leaving", cluster.member.name)
+        answer(request, json)
+        // Without a leader the request fails, and the node only counts as down.
+        if !cluster.member.isNear { submit(.retire) }
+        node.askToStop()
+    }
+
+    /// Replies with the share of the keys whose items a member's stop would cost, and why.
+    func planStop(of name: String?, _ request: ControlRequest) {
+        let name = name ?? cluster.member.name
+        guard let topology = instance.topology,
+            var member = topology.members.first(where: { $0.name == name })
+        else { return refuse(request, text(.noSuchMember)) }
+        // Clients hash by the configured weight, and a drain has set the table's to 0.
+        let known =
+            member.id == instance.id ? instance.swim.myself : instance.swim.member(member.id)
+        member.weight = known.map { Int($0.metadata.weight) } ?? member.weight
+        var share = AddressKeys(of: member, in: topology).forgottenShare
+        var reason = AfterOutageText.cost(of: member, topology)
+        if share == 0, instance.state.operatorOverrides.isPaused,
+            let table = try? RoutingTable(topology, for: member.id), let index = table.ownIndex
+        {
+            share = table.shares[index].share
+            reason = "rebalancing is paused, so it hands nothing off; run `kiln rebalance resume`"
+        }
+        var json = header()
+        json.add("node", name)
+        json.add("lost_share", min(1, share))
+        json.add("reason", optional: share > 0 ? reason : nil)
+        answer(request, json)
+    }
+}
