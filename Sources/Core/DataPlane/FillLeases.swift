@@ -19,17 +19,17 @@ public struct FillLeases: Sendable {
     /// The maximum number of leases tracked; when full, the lease that expires first is dropped.
     public static let limit = 4_096
     /// The default duration of a key's first lease.
-    public static let firstNanoseconds: Int64 = 2_000_000_000
+    public static let firstLength = Interval.seconds(2)
     /// The lease durations that a client may request, in milliseconds.
     ///
     /// A shorter lease would expire before a fill could start.
     public static let lengthRange: ClosedRange<UInt32> = 10...3_600_000
     /// The longest time a fetch counts as load on the origin, even after its lease has expired.
-    static let fetchNanoseconds: Int64 = 10_000_000_000
+    static let longestFetch = Interval.seconds(10)
     /// The time for which concurrent fills are limited after this node acquires an arc.
     ///
     /// All keys of the arc miss at once, which could otherwise overload the origin.
-    static let shieldNanoseconds: Int64 = 30_000_000_000
+    static let shieldLength = Interval.seconds(30)
     /// The maximum number of entries in `epochs`.
     private static let epochLimit = 64
 
@@ -159,24 +159,21 @@ public struct FillLeases: Sendable {
         } else if leases.count >= Self.limit {
             makeRoom(at: now)
         }
-        let first =
-            milliseconds == 0
-            ? Self.firstNanoseconds
-            : Int64(
-                min(
-                    max(milliseconds, Self.lengthRange.lowerBound),
-                    Self.lengthRange.upperBound)) * 1_000_000
+        let asked = min(max(milliseconds, Self.lengthRange.lowerBound), Self.lengthRange.upperBound)
+        let first = milliseconds == 0 ? Self.firstLength : .milliseconds(Int64(asked))
         // Double the duration after each timeout, so that a key is eventually filled even if the
         // origin takes longer than one lease.
-        var length = first << Int64(min(timeouts, 10))
-        if let left = expiry.nanosecondsLeft(at: now) { length = min(length, max(0, left)) }
-        var lease = Lease(token: token, end: now.advanced(by: .nanoseconds(length)))
+        var length = first * (1 << min(timeouts, 10))
+        if let left = expiry.nanosecondsLeft(at: now) {
+            length = min(length, Interval(nanoseconds: max(0, left)))
+        }
+        var lease = Lease(token: token, end: now + length)
         lease.loops = loops
         lease.timeouts = timeouts
         leases[hash.value] = lease
         statistics.granted &+= 1
         if beginning == hash {
-            let end = now.advanced(by: .nanoseconds(Self.fetchNanoseconds))
+            let end = now + Self.longestFetch
             shielded.append((hash.value, until: end))
         }
         beginning = nil
@@ -285,7 +282,7 @@ public struct FillLeases: Sendable {
     /// Notifies the waiters of expired leases and removes leases that expired long ago.
     public mutating func step(at now: Instant) {
         guard isActive else { return }
-        let longAgo = Instant(nanoseconds: now.nanoseconds - Self.shieldNanoseconds)
+        let longAgo = now - Self.shieldLength
         let over = leases.filter { $0.value.end <= now }
         for (value, lease) in over.sorted(by: { $0.key < $1.key }) {
             if lease.loops != 0 {
@@ -304,7 +301,7 @@ public struct FillLeases: Sendable {
     /// The result is nil if the lease is not tracked.
     func handOff(_ hash: KeyHash, token: UInt64, at now: Instant) -> HandOffElement.Lease? {
         guard let lease = leases[hash.value], lease.token == token else { return nil }
-        let left = max(0, lease.end.nanoseconds - now.nanoseconds) / 1_000_000
+        let left = max(.zero, lease.end - now).wholeMilliseconds
         return HandOffElement.Lease(
             millisecondsLeft: UInt32(clamping: left), timeouts: lease.timeouts)
     }
@@ -316,7 +313,7 @@ public struct FillLeases: Sendable {
         _ hash: KeyHash, _ token: UInt64, _ left: HandOffElement.Lease, at now: Instant
     ) {
         if leases[hash.value] == nil && leases.count >= Self.limit { makeRoom(at: now) }
-        let end = now.advanced(by: .milliseconds(Int64(left.millisecondsLeft)))
+        let end = now + .milliseconds(Int64(left.millisecondsLeft))
         var lease = Lease(token: token, end: end)
         lease.timeouts = left.timeouts
         leases[hash.value] = lease
@@ -326,7 +323,7 @@ public struct FillLeases: Sendable {
     /// Returns the leases that have not ended, for the next process.
     func all(at now: Instant) -> [HandedShard.Fill] {
         leases.filter { $0.value.end > now }.sorted { $0.key < $1.key }.map { hash, lease in
-            let left = (lease.end.nanoseconds - now.nanoseconds) / 1_000_000
+            let left = (lease.end - now).wholeMilliseconds
             return HandedShard.Fill(
                 hash: hash, token: lease.token, millisecondsLeft: UInt32(clamping: left),
                 timeouts: UInt16(clamping: lease.timeouts))
@@ -351,7 +348,7 @@ public struct FillLeases: Sendable {
 
     private mutating func forgetEpochs(at now: Instant) {
         while let first = epochs.first,
-            now.nanoseconds - first.since.nanoseconds >= Self.shieldNanoseconds
+            now - first.since >= Self.shieldLength
         {
             settledEpoch = first.epoch
             epochs.removeFirst()

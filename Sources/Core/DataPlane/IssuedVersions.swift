@@ -17,14 +17,14 @@ struct IssuedVersions {
 /// it whenever an old value gets a new version.
 struct WriteTimes {
     /// The shortest time between two marks.
-    private static let spacingNanoseconds: Int64 = 10_000_000
+    private static let spacing = Interval.milliseconds(10)
     /// The time that the marks cover; an earlier time counts as that of the oldest mark.
-    private static let spanNanoseconds: Int64 = 600_000_000_000
+    private static let span = Interval.seconds(600)
     /// The number of marks at which they are thinned out.
     static let limit = 128
 
     /// The time from which a write needs a new mark.
-    private(set) var nextMark = Instant(nanoseconds: .min)
+    private(set) var nextMark = Instant.distantPast
     /// Each mark says that all versions above `latest` were issued at or after `time`.
     private(set) var marks: [(time: Instant, latest: Version)] = []
 
@@ -33,21 +33,20 @@ struct WriteTimes {
         if marks.count == Self.limit { thinOut(at: now) }
         marks.reserveCapacity(Self.limit)
         marks.append((now, latest))
-        nextMark = Instant(nanoseconds: now.nanoseconds + Self.spacingNanoseconds)
+        nextMark = now + Self.spacing
     }
 
     /// Keeps one mark in each period of up to a quarter of its age, which are fewer than 100.
     private mutating func thinOut(at now: Instant) {
         var lastKept: Int64?
-        let start = now.nanoseconds - Self.spanNanoseconds
+        let start = now - Self.span
         marks.removeAll { mark in
             let time = mark.time.nanoseconds
             // Periods are powers of two, so that a short one lies within the longer ones that
             // follow.
-            let shift = 61 - (now.nanoseconds - time).leadingZeroBitCount
-            guard time >= start, lastKept.map({ $0 >> shift != time >> shift }) ?? true else {
-                return true
-            }
+            let shift = 61 - (now - mark.time).nanoseconds.leadingZeroBitCount
+            if mark.time < start { return true }
+            if let lastKept, lastKept >> shift == time >> shift { return true }
             lastKept = time
             return false
         }
@@ -55,7 +54,7 @@ struct WriteTimes {
 
     mutating func removeAll() {
         marks.removeAll(keepingCapacity: true)
-        nextMark = Instant(nanoseconds: .min)
+        nextMark = .distantPast
     }
 
     /// Returns a version above which all were issued at or after `time`; nil if none is known.

@@ -41,8 +41,7 @@ public struct ClockReading: Equatable, Sendable {
     }
 }
 
-// Conversions between `Duration`, which the control plane uses, and the plain nanoseconds of the
-// data path.
+// The control plane uses `Duration`; the data path uses `Interval`.
 extension Instant {
     /// Returns the instant `duration` after this one.
     ///

@@ -110,7 +110,7 @@ extension ClusterRouter {
     }
 
     private func end(ofWait milliseconds: UInt32) -> Instant {
-        now.instant.advanced(by: min(.milliseconds(milliseconds), WaitReason.fill.timeout ?? .zero))
+        now.instant + min(.milliseconds(Int64(milliseconds)), WaitReason.fill.timeout ?? .zero)
     }
 
     private mutating func begin(

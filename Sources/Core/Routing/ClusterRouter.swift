@@ -200,14 +200,14 @@ public struct ClusterRouter: ~Copyable {
             for hash in deferred.step(at: now.instant) { runQueue(hash) }
             deferred.tellHolders(&forwarder)
         }
-        if fills.waitMilliseconds != nil { fills.finishTurn(at: now, hasRoom: hasRoom, &forwarder) }
+        if fills.isBusy { fills.finishTurn(at: now, hasRoom: hasRoom, &forwarder) }
         if !values.isEmpty { finishFlashTurn(hasRoom: hasRoom) }
         if restart.isBusy { restart.step(host, &forwarder) }
         guard gate != nil else { return }
         if isCareful { finishBackupTurn() }
         copies.renewLeases(bootID: bootID, &forwarder)
         if forwarder.waits.parked.reasons[.owner] { outages.resend(&forwarder) }
-        if outages.waitMilliseconds(forwarder) != nil { outages.step(&forwarder) }
+        if outages.isBusy(forwarder) { outages.step(&forwarder) }
         if forwarder.outages.hasSlowReplies { forwarder.continueSlowReplies(backups.held) }
         forwarder.reads.finishTurn(forwarder.links, forwarder.replies.connections, at: now.instant)
         if handOffs.isActive {
@@ -221,26 +221,23 @@ public struct ClusterRouter: ~Copyable {
         forwarder.links.review(forwarder.outages, at: now.instant)
     }
 
-    /// Returns the milliseconds until the router's next timer is due, capped at `longest`.
-    public func waitMilliseconds(longest: Int64) -> Int64 {
-        var wait = longest
-        if let due = fills.waitMilliseconds { wait = min(wait, due) }
-        if let due = forwarder.reads.waitMilliseconds { wait = min(wait, due) }
+    /// The time by which the event loop must run its next iteration, even if no event arrives.
+    public var nextDeadline: Instant {
+        let now = now.instant
+        var next = min(forwarder.waits.nextEnd, forwarder.links.nextReview)
+        next = min(next, copies.renewalDue ?? .distantFuture)
+        next = min(next, forwarder.reads.nextDeadline(after: now))
+        next = min(next, restart.nextDeadline(forwarder))
+        next = min(next, outages.nextDeadline(forwarder))
         // Wake up soon to retry, because a routing table change usually completes quickly.
-        if forwarder.waits.parked.reasons[.owner] { wait = min(wait, 3) }
-        if forwarder.outages.isWatching { wait = min(wait, LinkWatch.checkMilliseconds) }
-        if let due = restart.waitMilliseconds(forwarder) { wait = min(wait, due) }
-        if let due = outages.waitMilliseconds(forwarder) { wait = min(wait, due) }
-        if !values.isEmpty { wait = min(wait, values.waitMilliseconds) }
-        if deferred.isWaiting { wait = min(wait, DeferredCommands.stepMilliseconds) }
-        let due = min(
-            copies.renewalDue ?? Waits.never, forwarder.waits.nextEnd, forwarder.links.nextReview)
-        if due != Waits.never {
-            wait = min(wait, max(0, (due.nanoseconds - now.instant.nanoseconds) / 1_000_000 + 1))
-        }
-        if handOffs.isActive { wait = min(wait, handOffs.waitMilliseconds) }
-        if isCareful, let due = backups.waitMilliseconds { wait = min(wait, due) }
-        return wait
+        if forwarder.waits.parked.reasons[.owner] { next = min(next, now + .milliseconds(3)) }
+        if forwarder.outages.isWatching { next = min(next, now + LinkWatch.checkInterval) }
+        if fills.isBusy { next = min(next, fills.nextDeadline(after: now)) }
+        if deferred.isWaiting { next = min(next, deferred.nextDeadline) }
+        if handOffs.isActive { next = min(next, handOffs.nextDeadline(after: now)) }
+        if !values.isEmpty { next = min(next, values.nextDeadline(after: now)) }
+        if isCareful { next = min(next, backups.nextDeadline(after: now)) }
+        return next
     }
 
     /// Removes expired copies, and records of expired holders, from this event loop's shards.

@@ -54,13 +54,13 @@ extension ClusterRouter {
         }
         for queue in replies.connections.queues {
             let (number, read) = (queue.pointee.number, fills.reads.read(of: queue.pointee.number))
-            let held = (backups.held.requests(since: Waits.never) + values.requests)
+            let held = (backups.held.requests(since: .distantFuture) + values.requests)
                 .filter { $0.connection == number }
                 .map(\.slot)
             // Allow extra time: a request made just before the deadline may be held, then sent, and
             // its reply may wait for a backup.
-            let extra = Duration.milliseconds(backups.plan == nil ? 3_500 : 7_500)
-            if let read, read.deadline.advanced(by: extra) < forwarder.now {
+            let extra = Interval.milliseconds(backups.plan == nil ? 3_500 : 7_500)
+            if let read, read.deadline + extra < forwarder.now {
                 throw BrokenInvariant(description: "\(number) is waiting past its deadline")
             }
             for slot in queue.pointee.reservedNumbers
@@ -109,7 +109,7 @@ extension Forwarder {
             where queue.pointee.pauses[reason] && !queue.pointee.willEnd(reason) {
                 let pause = waits.paused.first { $0.connection == number && $0.reason == reason }
                 let willEnd = pause.map {
-                    $0.end == Waits.never
+                    $0.end == .distantFuture
                         ? links[Int($0.subject)]?.pointee.hasBlocked == true
                         : waits.nextEnd <= $0.end
                 }

@@ -71,7 +71,7 @@ extension NodeShared {
     /// or the event loops would take its silence for a stall.
     func reviewRest() -> Int {
         let isResting = rest.review(at: clock.now) { !needsTimers }
-        return isResting ? StallWatch.checkMilliseconds : 100
+        return isResting ? Int(StallWatch.checkInterval.wholeMilliseconds) : 100
     }
 
     /// True if something depends on frequent housekeeping although no request arrives.

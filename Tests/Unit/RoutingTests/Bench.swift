@@ -101,6 +101,11 @@ final class Bench {
         turn()
     }
 
+    /// Returns the time for which an event loop would sleep.
+    func waitMilliseconds(longest: Int64) -> Int64 {
+        now.milliseconds(until: router.nextDeadline, longest: longest)
+    }
+
     /// Runs the router's once-per-turn work.
     func turn(isReceiving: Bool = false) {
         router.beginTurn(at: clocks)

@@ -190,10 +190,10 @@ import Testing
         let client = bench.connect()
         put(set("a"), of: client)
         for _ in 0..<80 { bench.pass(milliseconds: 5) }
-        let wait = bench.router.waitMilliseconds(longest: 100)
+        let wait = bench.waitMilliseconds(longest: 100)
         #expect(bench.take(client) == "" && wait == 5)
         for _ in 0..<40 { bench.pass(milliseconds: 5) }
-        let later = bench.router.waitMilliseconds(longest: 100)
+        let later = bench.waitMilliseconds(longest: 100)
         #expect(bench.take(client) == "STORED\r\n" && later == 100)
     }
 

@@ -46,7 +46,7 @@ import Testing
     @Test mutating func aLeaseWhoseTimeIsUpEnds() {
         run("mg k v N30\r\n")
         let isHeld = endings.listen(hash, in: bench, at: now)
-        let later = now.advanced(by: .nanoseconds(FillLeases.firstNanoseconds))
+        let later = now + FillLeases.firstLength
         endings.step(in: bench, at: now)
         let isEarly = endings.hasUndispatched
         endings.step(in: bench, at: later)

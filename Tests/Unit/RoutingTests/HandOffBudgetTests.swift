@@ -36,7 +36,7 @@ struct HandOffBudgetTests {
     private func pause(of budget: inout HandOffBudget, at now: inout Instant, served: UInt64) -> Int
     {
         budget.begin(at: now)
-        now = now.advanced(by: .nanoseconds(HandOffBudget.sliceNanoseconds))
+        now = now + HandOffBudget.slice
         budget.end(at: now, served: served)
         let pause = (0...).first { budget.isDue(at: now.advanced(by: .microseconds($0))) } ?? 0
         now = now.advanced(by: .microseconds(pause))
@@ -66,7 +66,7 @@ struct HandOffBudgetTests {
         var (budget, now, slices) = (HandOffBudget(), Instant(nanoseconds: Self.second), 0)
         while budget.isDue(at: now) {
             budget.begin(at: now)
-            now = now.advanced(by: .nanoseconds(HandOffBudget.sliceNanoseconds))
+            now = now + HandOffBudget.slice
             budget.end(at: now)
             slices += 1
         }

@@ -36,7 +36,7 @@ import Testing
     @Test func anIdleLinkStillComparesClocks() throws {
         let bench = try Bench()
         bench.turn()
-        let wait = bench.router.waitMilliseconds(longest: 60_000)
+        let wait = bench.waitMilliseconds(longest: 60_000)
         #expect((5_000...5_200).contains(wait))
         bench.pass(milliseconds: 4_900)
         #expect(bench.requests(1) == [])

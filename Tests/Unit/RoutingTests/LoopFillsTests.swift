@@ -87,7 +87,7 @@ import Testing
         #expect(wins("k", winner))
         let (first, second) = (wait(for: "k", isOwn: true), wait(for: "k", isOwn: true))
         _ = bench.router.disconnect(winner)
-        let atOnce = bench.router.waitMilliseconds(longest: 100)
+        let atOnce = bench.waitMilliseconds(longest: 100)
         bench.turn()
         #expect(atOnce == 0 && bench.take(first).contains(" W") && bench.take(second) == "")
         _ = bench.run("set k 0 0 1\r\nx\r\n", of: first)

@@ -95,14 +95,14 @@ import Testing
         answer(requests[..<32], bytes: ReadWindow.firstReplyBytes)
         #expect(beginTurn() == [])
         finishTurn()
-        #expect(bench.router.waitMilliseconds(longest: 100) == 20)
+        #expect(bench.waitMilliseconds(longest: 100) == 20)
         answer([requests[32]], bytes: ReadWindow.firstReplyBytes)
         let late = bench.connect()
         #expect(!read(late), "a new client must not overtake those that wait")
         #expect(beginTurn() == waiting + [late])
         for client in waiting + [late] { #expect(read(client)) }
         finishTurn()
-        #expect(bench.router.waitMilliseconds(longest: 100) == 100)
+        #expect(bench.waitMilliseconds(longest: 100) == 100)
     }
 
     @Test func aClientThatTakesTheWholeWindowMovesBehindTheOthers() {
@@ -114,7 +114,7 @@ import Testing
         while bench.router.admitsRead(of: greedy) {}
         #expect(!read(modest))
         finishTurn()
-        #expect(bench.router.waitMilliseconds(longest: 100) == 0)
+        #expect(bench.waitMilliseconds(longest: 100) == 0)
         #expect(beginTurn() == [modest, greedy])
     }
 

@@ -26,7 +26,7 @@ import Testing
         let client = bench.connect()
         bench.router.slowDown(client)
         bench.pass(milliseconds: 4)
-        let wait = bench.router.waitMilliseconds(longest: 100)
+        let wait = bench.waitMilliseconds(longest: 100)
         #expect(bench.paused == [client] && wait <= 2)
         bench.pass(milliseconds: 1)
         #expect(bench.paused.isEmpty)

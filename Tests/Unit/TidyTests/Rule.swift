@@ -17,6 +17,7 @@ enum Rule: String, CaseIterable, Sendable {
     case linesAreShort
     case docCommentsNameTheirSubject
     case nothingPointsOutside
+    case dataPathUsesIntervalsAndEnums
 
     /// Lines of `file` that break the rule, each as `path:line: why`.
     func violations(in file: SourceFile) -> [String] {
@@ -36,6 +37,7 @@ enum Rule: String, CaseIterable, Sendable {
         case .linesAreShort: found = Self.widthViolations(file)
         case .docCommentsNameTheirSubject: found = Self.clauseViolations(file)
         case .nothingPointsOutside: found = Self.outsideViolations(file)
+        case .dataPathUsesIntervalsAndEnums: found = Self.denseViolations(file)
         }
         return found.map { "\(file.path):\($0.line): \($0.why)" }
     }
@@ -161,6 +163,20 @@ extension Rule {
                 $0.replacing("unsafe" + "Flags([\($1)])", with: "")
             }
             return flags.first { rest.contains($0) }.map { "\($0) in a package manifest" }
+        }
+    }
+
+    private static func denseViolations(_ file: SourceFile) -> Findings {
+        guard file.isSwift, file.module == "Routing" || file.module == "DataPlane" else {
+            return []
+        }
+        let forms = [
+            (".nanoseconds -", "subtract the instants, which gives an Interval"),
+            (".nanoseconds &-", "subtract the instants, which gives an Interval"),
+            ("inout Bool?", "give the three states an enum"),
+        ]
+        return findings(file.codeLines) { line in
+            forms.first { line.contains($0.0) }.map { "\($0.0): \($0.1)" }
         }
     }
 

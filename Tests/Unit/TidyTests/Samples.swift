@@ -90,6 +90,12 @@ extension Rule {
                 Self.swift("Raft", "let term = 1\n    /// What's left of the log."),
                 SourceFile(path: "Tests/Unit/RaftTests/A.swift", text: "/// Whether it leads."),
             ]
+        case .dataPathUsesIntervalsAndEnums:
+            [
+                Self.swift("Routing", "let age = now.nanoseconds - then.nanoseconds"),
+                Self.swift("DataPlane", "let age = now.nanoseconds &- then.nanoseconds"),
+                Self.swift("Routing", "func step(_ slice: inout Bool?) {}"),
+            ]
         case .nothingPointsOutside:
             [
                 Self.swift("Storage", "// see .." + "/shared/notes"),
@@ -169,6 +175,11 @@ extension Rule {
                     "Raft", "/// True if it leads.\n///\n/// When it ends, so does the lease."),
                 Self.swift("Raft", "/// Whole entries.\nlet text = \"/// Who\"  // Who"),
                 SourceFile(path: "docs/a.md", text: "/// Who leads."),
+            ]
+        case .dataPathUsesIntervalsAndEnums:
+            [
+                Self.swift("Routing", "let age = (now - then).nanoseconds"),
+                Self.swift("DataPlane", "func step(_ isDone: inout Bool) {}"),
             ]
         case .nothingPointsOutside:
             [SourceFile(path: "docs/a.md", text: "shared work, shared/memory, at work/")]

@@ -33,7 +33,7 @@ public struct BackupSource {
     /// The unconfirmed bytes at which the scan waits, and at which changes wait too.
     private static let (scanWindowBytes, windowBytes) = (256 << 10, 4 << 20)
     /// The pause after a refusal, in which the backup node catches up with a table or a flush.
-    private static let pause = Duration.milliseconds(3)
+    private static let pause = Interval.milliseconds(3)
 
     /// An unconfirmed message.
     private struct Sent {
@@ -56,7 +56,7 @@ public struct BackupSource {
     private var sent: [Sent] = []
     private var sentBytes = 0
     private var (attempt, number): (UInt32, UInt64) = (1, 0)
-    private var pausedUntil = Instant(nanoseconds: .min)
+    private var pausedUntil = Instant.distantPast
     /// One bit for each event loop that holds replies until the next confirmation.
     public var waitingLoops: UInt64 = 0
     /// True if the last message has ended at a value that is being read from flash.
@@ -162,7 +162,7 @@ public struct BackupSource {
         }
         guard answer.kind == .applied, let first = sent.first, first.number == answer.number else {
             restart()
-            pausedUntil = now.advanced(by: Self.pause)
+            pausedUntil = now + Self.pause
             return false
         }
         sent.removeFirst()

@@ -44,7 +44,7 @@ extension ShardInstance {
             return true
         }
         guard let age = meta.sparedAge,
-            let latest = versions.times.latestVersion(before: now.instant.advanced(by: .zero - age))
+            let latest = versions.times.latestVersion(before: now.instant - Interval(age))
         else { return false }
         // A newer item can be an older one that was appended to or incremented, unless none is
         // valid.

@@ -6,7 +6,7 @@ import Storage
 
 extension NearFetch {
     /// The least time to live for which a copy in shared memory is worth keeping.
-    private static let leastNanoseconds: Int64 = 1_000_000_000
+    private static let leastTimeToLive = Interval.seconds(1)
 
     /// Lists the near node as a holder of the key if it may keep a copy, and describes the item.
     ///
@@ -42,7 +42,8 @@ extension NearFetch {
             guard grant.valueCount <= RegionShape.valueLimit else {
                 return grant.refusal = .tooLarge
             }
-            guard grant.nanosecondsLeft ?? .max >= Self.leastNanoseconds else {
+            guard Interval(nanoseconds: grant.nanosecondsLeft ?? .max) >= Self.leastTimeToLive
+            else {
                 return grant.refusal = .expiring
             }
         } else if !keepsMiss || shard.store.isReopening {

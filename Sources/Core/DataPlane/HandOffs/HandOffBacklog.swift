@@ -17,7 +17,7 @@ struct HandOffBacklog {
     /// The time after the scan at which writers are throttled if the backlog is still not short.
     ///
     /// This happens when clients keep rewriting a few keys.
-    private static let throttleDelayNanoseconds: Int64 = 1_000_000_000
+    private static let throttleDelay = Interval.seconds(1)
 
     /// Keys that clients have changed.
     var changed = ChangedKeys()
@@ -62,7 +62,7 @@ struct HandOffBacklog {
         guard large.isEmpty else { return }
         let since = changesSince ?? now
         changesSince = since
-        if now.nanoseconds - since.nanoseconds >= Self.throttleDelayNanoseconds, !isShort {
+        if now - since >= Self.throttleDelay, !isShort {
             isFallingBehind = true
         }
     }

@@ -34,9 +34,10 @@ public struct HandOffSource: Sendable {
     private static let largeBytes = 8 << 10
     /// The number of skipped items at which the scan waits until some of them are sent.
     private static let largeLimit = 256
-    /// The interval for asking whether the target is ready, and the interval for keepalive
-    /// messages.
-    static let (pollNanoseconds, keepaliveNanoseconds): (Int64, Int64) = (5_000_000, 100_000_000)
+    /// The interval for asking whether the target is ready.
+    static let pollInterval = Interval.milliseconds(5)
+    /// The interval between keepalive messages.
+    static let keepaliveInterval = Interval.milliseconds(100)
 
     private enum Phase {
         /// The source is asking whether the target is ready.
@@ -79,7 +80,7 @@ public struct HandOffSource: Sendable {
     private var sentBytes = 0
     private var attempt: UInt32 = 1
     private var number: UInt64 = 0
-    private var lastMessage = Instant(nanoseconds: .min / 2)
+    private var lastMessage = Instant.distantPast
     /// The fencing tokens to send separately from the items, or nil while this node still serves
     /// the arcs.
     private var fences: [(hash: UInt64, token: UInt64)]?
@@ -163,7 +164,7 @@ public struct HandOffSource: Sendable {
         for message in sent { for key in message.keys { backlog.changed.insert(key) } }
         sent = []
         sentBytes = 0
-        lastMessage = Instant(nanoseconds: .min / 2)
+        lastMessage = .distantPast
     }
 
     /// Handles a reply from the target.
@@ -191,11 +192,11 @@ public struct HandOffSource: Sendable {
         _ store: inout Store, _ fills: inout FillLeases, _ changes: ChangeMemory,
         knownFlush: UInt64, awaitedFlush: UInt64, at now: Instant, into writer: inout ByteWriter
     ) -> Step {
-        let silence = now.nanoseconds - lastMessage.nanoseconds
+        let silence = now - lastMessage
         switch phase {
         case .ended: return .idle
         case .opening:
-            guard isAsked || silence >= Self.pollNanoseconds else { return .idle }
+            guard isAsked || silence >= Self.pollInterval else { return .idle }
             lastMessage = now
             open(changes, &writer)
             return .composed
@@ -206,7 +207,7 @@ public struct HandOffSource: Sendable {
         // the flush.
         isAhead = phase == .sending && awaitedFlush > targetFlush
         guard sentBytes < Self.windowBytes, phase == .sending, !isAhead else {
-            let patience = isAhead ? Self.pollNanoseconds : Self.keepaliveNanoseconds
+            let patience = isAhead ? Self.pollInterval : Self.keepaliveInterval
             return silence >= patience ? appendKeepalive(knownFlush, at: now, &writer) : .idle
         }
         let start = writer.count
@@ -268,8 +269,8 @@ public struct HandOffSource: Sendable {
             number -= 1
             if !isScanned && canScan && !message.awaitsFlash { return .unfinished }
             guard backlog.changed.isEmpty, let fences, sentFences == fences.count + 1 else {
-                let silence = now.nanoseconds - lastMessage.nanoseconds
-                return silence >= Self.keepaliveNanoseconds
+                let silence = now - lastMessage
+                return silence >= Self.keepaliveInterval
                     ? appendKeepalive(at: now, &writer) : .idle
             }
             number += 1

@@ -22,7 +22,7 @@ public struct ClockOffset: Equatable, Sendable {
     /// The interval after which the peer is asked for a new reading of its clock.
     ///
     /// In that time the clocks may drift apart by 0.1 s, which is a tenth of the request timeout.
-    public static let refreshIntervalNanoseconds: Int64 = 5_000_000_000
+    public static let refreshInterval = Interval.seconds(5)
 
     /// The peer's clock minus this node's clock at the last comparison.
     public private(set) var nanoseconds: Int64
@@ -54,6 +54,6 @@ public struct ClockOffset: Equatable, Sendable {
 
     /// Returns true if the clocks should be compared again.
     public func needsRefresh(at now: Instant) -> Bool {
-        now.nanoseconds - comparedAt.nanoseconds >= Self.refreshIntervalNanoseconds
+        now - comparedAt >= Self.refreshInterval
     }
 }

@@ -9,21 +9,30 @@ import Storage
 
 /// One event loop's part in sending its node's backup.
 struct BackupStream {
+    /// The state of the scan's time slice in one iteration.
+    private enum Slice { case notDue, due, begun }
+
+    /// The link's peer, and the number of times that the link has been opened.
+    private struct Opening: Equatable {
+        let node: NodeID
+        let count: Int
+    }
+
     /// The time without a confirmation after which the owner asks for another backup node.
-    private static let patienceNanoseconds: Int64 = 2_000_000_000
+    private static let timeout = Interval.seconds(2)
     /// The most that one iteration adds to that time, so that a stall of this node does not count.
-    private static let stepNanoseconds: Int64 = 50_000_000
+    private static let longestStep = Interval.milliseconds(50)
     /// The unsent bytes on the link at which the scan waits, and at which changes wait too.
     private static let (scanBacklogBytes, backlogBytes) = (128 << 10, 8 << 20)
 
     /// True if the shards may have something to send or to free.
     var isDue = false
     /// The longest time until ``send(_:_:_:)`` must be called; nil if only an event can cause work.
-    private(set) var waitMilliseconds: Int64?
-    /// The link's peer and open count when messages were last sent.
-    private var opening: (node: NodeID, count: Int)?
+    private(set) var pause: Interval?
+    /// The opening of the link on which messages were last sent.
+    private var opening: Opening?
     var budget = HandOffBudget()
-    private var silence: (nanoseconds: Int64, checkedAt: Instant)?
+    private var silence: (length: Interval, checkedAt: Instant)?
 
     /// Records that the backup node has confirmed a message.
     mutating func hear() { (silence, isDue) = (nil, true) }
@@ -34,11 +43,11 @@ struct BackupStream {
     {
         let (now, lease) = (forwarder.now, host.lease)
         let link = plan.outgoing.flatMap { forwarder.openLink(to: $0.node) }
-        let current = link.map { (node: $0.pointee.member.id, count: $0.pointee.openings) }
-        let isReopened = current.map { now in opening.map { $0 != now } ?? true } ?? false
+        let current = link.map { Opening(node: $0.pointee.member.id, count: $0.pointee.openings) }
+        let isReopened = current != nil && current != opening
         opening = current
         var (loops, isAwaiting, isChanging, isScanning) = (UInt64(0), false, false, false)
-        var slice = budget.isDue(at: now) ? Optional(false) : nil
+        var slice: Slice = budget.isDue(at: now) ? .due : .notDue
         for number in stride(from: host.loop, to: host.count, by: host.loops) {
             host.use(number) { shard in
                 if shard.backups.source.activate(settled: lease.settled) {
@@ -59,15 +68,17 @@ struct BackupStream {
                     || link != nil && shard.backups.source.canScan
             }
         }
-        var scanWait: Int64 = 1
-        if slice == true, case let end = host.now {
+        var scanPause = Interval.milliseconds(1)
+        if slice == .begun, case let end = host.now {
             let isUsedUp = !budget.hasTime(at: end)
             budget.end(at: end, served: host.servedRequests)
-            if isUsedUp && budget.isDue(at: end) { scanWait = 0 }
+            if isUsedUp && budget.isDue(at: end) { scanPause = .zero }
         }
-        (isDue, waitMilliseconds) = (
-            false, isScanning ? scanWait : isAwaiting || isChanging ? 3 : nil
-        )
+        isDue = false
+        pause =
+            if isScanning { scanPause } else if isAwaiting || isChanging { .milliseconds(3) } else {
+                nil
+            }
         if isOverdue(isAwaiting: isAwaiting && !isChanging && now < lease.end, at: now),
             let id = plan.outgoing?.id
         {
@@ -77,17 +88,20 @@ struct BackupStream {
         return loops
     }
 
-    /// Returns true while the scan's time slice lasts; `slice` is nil if none is due, and true once
-    /// it has begun.
-    private mutating func hasTime(_ slice: inout Bool?, _ host: any RouterHost) -> Bool {
-        guard slice == false else { return slice != nil && budget.hasTime(at: host.now) }
-        budget.begin(at: host.now)
-        slice = true
-        return true
+    /// Returns true while the scan's time slice lasts, and begins the slice if it is due.
+    private mutating func hasTime(_ slice: inout Slice, _ host: any RouterHost) -> Bool {
+        switch slice {
+        case .notDue: return false
+        case .begun: return budget.hasTime(at: host.now)
+        case .due:
+            budget.begin(at: host.now)
+            slice = .begun
+            return true
+        }
     }
 
     private mutating func write(
-        from shard: inout ShardInstance, to link: UnsafeMutablePointer<Link>, _ slice: inout Bool?,
+        from shard: inout ShardInstance, to link: UnsafeMutablePointer<Link>, _ slice: inout Slice,
         _ host: any RouterHost, _ forwarder: inout Forwarder
     ) {
         guard shard.backups.source.maySend(at: forwarder.now), let open = link.pointee.state.open
@@ -120,11 +134,13 @@ struct BackupStream {
 
     /// Returns true, once, when the backup node has confirmed nothing for too long.
     private mutating func isOverdue(isAwaiting: Bool, at now: Instant) -> Bool {
-        let waited = silence.map {
-            $0.nanoseconds + min(now.nanoseconds - $0.checkedAt.nanoseconds, Self.stepNanoseconds)
+        guard isAwaiting else {
+            silence = nil
+            return false
         }
-        let isOverdue = isAwaiting && waited ?? 0 >= Self.patienceNanoseconds
-        silence = isAwaiting && !isOverdue ? (waited ?? 0, now) : nil
+        let waited = silence.map { $0.length + min(now - $0.checkedAt, Self.longestStep) } ?? .zero
+        let isOverdue = waited >= Self.timeout
+        silence = isOverdue ? nil : (waited, now)
         return isOverdue
     }
 }

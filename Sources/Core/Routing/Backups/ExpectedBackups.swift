@@ -21,8 +21,7 @@ extension ClusterRouter {
     /// Pauses a client briefly, or returns false if commands have waited as long as for an owner.
     @inline(never)
     mutating func waitsForCurrentTable(_ connection: inout RoutedConnection) -> Bool {
-        let limit = Duration.nanoseconds(Outage.limitNanoseconds)
-        let end = backups.expected.end ?? now.instant.advanced(by: limit)
+        let end = backups.expected.end ?? now.instant + Outage.limit
         backups.expected.end = end
         guard now.instant < end else { return false }
         let number = queue(of: &connection)

@@ -67,7 +67,7 @@ extension Forwarder {
     ) -> Bool {
         guard frame.kind == .reply,
             payload.isEmpty || payload.starts(with: "EN".utf8),
-            now < read.beganAt.advanced(by: .nanoseconds(Outage.waitNanoseconds)),
+            now < read.beganAt + Outage.writeWait,
             let line = links[link]?.pointee.lines[read.line], let key = parser.key(of: line),
             let owner = findLink(toOwnerOf: key.span.bytes).flatMap({ links[$0] }),
             owner.pointee.takesRequests, repeatRead(read, line, failedOn: nil)

@@ -59,7 +59,7 @@ struct HeldReplies {
     /// Holds a reply until the ``current`` changes are confirmed.
     mutating func add(_ reply: Reply, at now: Instant) {
         guard let change = current.popLast() else { preconditionFailure("a reply awaits nothing") }
-        let end = now.advanced(by: WaitReason.backup.timeout ?? .zero)
+        let end = now + (WaitReason.backup.timeout ?? .zero)
         entries.append(
             Entry(reply: reply, change: change, others: current.isEmpty ? [] : current, end: end))
         current.removeAll(keepingCapacity: true)
@@ -70,7 +70,7 @@ struct HeldReplies {
     mutating func takeDue(_ host: any RouterHost, at now: Instant)
         -> [(reply: Reply, isConfirmed: Bool)]
     {
-        guard isDue || entries.first?.end ?? Waits.never <= now else { return [] }
+        guard isDue || entries.first?.end ?? .distantFuture <= now else { return [] }
         isDue = false
         var (due, progress) = ([(reply: Reply, isConfirmed: Bool)](), self.progress)
         self.progress = []

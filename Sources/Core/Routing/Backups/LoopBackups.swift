@@ -15,9 +15,9 @@ import Storage
 struct LoopBackups {
     /// The share of a backup node's memory that it evicts before it asks for read items again.
     private static let refreshTurnover = 1.0 / 16
-    private static let reportInterval = Duration.seconds(1)
+    private static let reportInterval = Interval.seconds(1)
     /// The longest time after its first table for which a process withholds keys that it may load.
-    private static let loadingTime = Duration.seconds(5)
+    private static let loadingTime = Interval.seconds(5)
 
     /// The plan of the loop's table; nil unless the node has backups or is giving them up.
     private(set) var plan: BackupPlan?
@@ -37,9 +37,11 @@ struct LoopBackups {
     /// The time until which chosen keys wait, because the previous process's items are loading.
     private(set) var loadingUntil: Instant?
 
-    /// The longest time that the event loop may block.
-    var waitMilliseconds: Int64? {
-        stream.isDue || held.isDue ? 0 : stream.waitMilliseconds ?? (held.isEmpty ? nil : 20)
+    /// Returns the time by which this loop must send or release again.
+    func nextDeadline(after now: Instant) -> Instant {
+        if stream.isDue || held.isDue { return now }
+        if let pause = stream.pause { return now + pause }
+        return held.isEmpty ? .distantFuture : now + .milliseconds(20)
     }
 
     /// Gives all shards a new table's plan, because this loop can write to any of them.
@@ -48,7 +50,7 @@ struct LoopBackups {
         let next = BackupPlan(table, bootID: bootID)
         host.forEach { $0.install(next) }
         if plan == nil, Self.isLoading(host) {
-            loadingUntil = host.now.advanced(by: Self.loadingTime)
+            loadingUntil = host.now + Self.loadingTime
         }
         (plan, stream.isDue) = (next, true)
     }
@@ -64,7 +66,7 @@ struct LoopBackups {
     mutating func send(_ host: any RouterHost, _ forwarder: inout Forwarder) {
         guard let plan else { return }
         let own = UInt64(1) << UInt64(host.loop)
-        if stream.isDue || stream.waitMilliseconds != nil || loopsToWake & own != 0 {
+        if stream.isDue || stream.pause != nil || loopsToWake & own != 0 {
             loopsToWake |= stream.send(plan, host, &forwarder)
             if loopsToWake & own != 0 { held.isDue = true }
         }
@@ -147,10 +149,10 @@ struct LoopBackups {
     }
 
     private mutating func report(_ plan: BackupPlan, _ host: any RouterHost, at now: Instant) {
-        guard let id = plan.outgoing?.id, reported.map({ $0.id != id || now >= $0.until }) ?? true,
-            host.allSatisfy({ $0.backups.source.completedID == id })
-        else { return }
-        reported = (id, now.advanced(by: Self.reportInterval))
+        guard let id = plan.outgoing?.id else { return }
+        if let reported, reported.id == id, now < reported.until { return }
+        guard host.allSatisfy({ $0.backups.source.completedID == id }) else { return }
+        reported = (id, now + Self.reportInterval)
         host.notify(.backup(BackupReport(id: id, .complete)))
     }
 

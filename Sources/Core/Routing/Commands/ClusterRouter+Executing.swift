@@ -250,7 +250,7 @@ extension ClusterRouter {
         // Another node's multi-key reads and unordered reads never wait for an invalidation, so
         // this key is reported as a miss.
         if let request, command.isPart || request.isUnordered { return .skipped }
-        let deadline = request?.deadline ?? Instant(nanoseconds: .max)
+        let deadline = request?.deadline ?? .distantFuture
         let bound = addressBound(of: connection, command.key)
         return deferred.enqueue(
             command.text, key: command.key.bytes, command.hash, until: deadline,

@@ -238,7 +238,7 @@ extension ClusterRouter {
         if isAwaited {
             let execution = deferred.enqueue(
                 Command.quietDeletion(of: key), key: key.bytes, hash,
-                until: Instant(nanoseconds: .max), in: &shard)
+                until: .distantFuture, in: &shard)
             if execution != .refused { return execution }
         }
         deferred.deleteLater(key.bytes, hash, in: &shard, at: now.instant)

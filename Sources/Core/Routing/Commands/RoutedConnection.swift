@@ -26,6 +26,6 @@ public struct RoutedConnection: Sendable {
 
     /// Returns true if the client has been silent for long enough to have timed out.
     public func hasWaitedLong(at now: Instant) -> Bool {
-        lastInput.duration(to: now) >= StallWatch.timeout
+        now - lastInput >= StallWatch.timeout
     }
 }

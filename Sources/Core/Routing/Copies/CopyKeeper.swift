@@ -213,7 +213,7 @@ struct CopyKeeper: ~Copyable {
     @inline(never)
     private mutating func sendRenewals(bootID: UInt64, _ forwarder: inout Forwarder) {
         guard let table = forwarder.table, case let now = forwarder.now else { return }
-        nextRenewal = now.advanced(by: .nanoseconds(ReadSessions.renewalInterval))
+        nextRenewal = now + Interval(nanoseconds: ReadSessions.renewalInterval)
         // Owners cannot send invalidations to a near node's process until the table lists it.
         guard
             near == nil || now < host.lease.end

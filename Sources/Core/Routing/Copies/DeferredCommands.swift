@@ -30,7 +30,7 @@ struct DeferredCommand: Equatable, Sendable {
 /// that hold those copies.
 struct DeferredCommands: ~Copyable {
     /// The interval at which unacknowledged invalidations are checked for timeouts.
-    static let stepMilliseconds: Int64 = 5
+    private static let stepInterval = Interval.milliseconds(5)
 
     let host: any RouterHost
     /// False only in tests, which check that the resulting stale reads are detected.
@@ -42,7 +42,8 @@ struct DeferredCommands: ~Copyable {
     var effects: [InvalidationRounds.Effect] = []
     /// The indexes of the shards whose pending invalidations this event loop checks for timeouts.
     private var shards: [Int] = []
-    private var nextStep = Instant(nanoseconds: 0)
+    /// The time by which ``step(at:)`` must be called, while ``isWaiting`` is true.
+    private(set) var nextDeadline = Instant(nanoseconds: 0)
     /// The answer to the note of the request that is about to be executed.
     var replyNote: (request: PeerFrame, bytes: [UInt8])?
 
@@ -145,7 +146,7 @@ struct DeferredCommands: ~Copyable {
         // No client waits for this command. The `k` in its text is a placeholder for `key`.
         let command = QueuedCommand(
             ticket: DeferredResult.nobody, bytes: Array("delete k noreply\r\n".utf8),
-            key: key.withUnsafeBytes { Array($0) }, deadline: Instant(nanoseconds: .max))
+            key: key.withUnsafeBytes { Array($0) }, deadline: .distantFuture)
         shard.rounds.enqueueDeletion(command, hash, at: now, effects: &effects)
         watch(shard.index)
     }
@@ -241,8 +242,8 @@ struct DeferredCommands: ~Copyable {
 
     /// Checks invalidations for timeouts if due, and returns the keys whose commands can now run.
     mutating func step(at now: Instant) -> [KeyHash] {
-        guard now >= nextStep else { return [] }
-        nextStep = now.advanced(by: .milliseconds(Self.stepMilliseconds))
+        guard now >= nextDeadline else { return [] }
+        nextDeadline = now + Self.stepInterval
         // Stop checking the shards whose invalidations have all completed.
         shards.removeAll { [host] in !host.use($0) { $0.rounds.hasRounds } }
         return shards.flatMap { number in

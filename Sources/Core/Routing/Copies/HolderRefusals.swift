@@ -8,7 +8,7 @@ internal import Primitives
 /// node that has no space for the copy is therefore asked only occasionally.
 struct HolderRefusals {
     private static let limit = 64
-    private static let pauseNanoseconds: Int64 = 10_000_000
+    private static let pauseLength = Interval.milliseconds(10)
 
     private var known: [(hash: UInt64, holder: NodeID, until: Instant)] = []
 
@@ -16,7 +16,7 @@ struct HolderRefusals {
     mutating func note(_ hash: UInt64, by holder: NodeID, at now: Instant) {
         known.removeAll { now >= $0.until || $0.hash == hash && $0.holder == holder }
         guard known.count < Self.limit else { return }
-        known.append((hash, holder, now.advanced(by: .nanoseconds(Self.pauseNanoseconds))))
+        known.append((hash, holder, now + Self.pauseLength))
     }
 
     /// Returns true if a holder refused the key recently.

@@ -22,7 +22,7 @@ struct NearKeeper {
     /// The maximum number of hot keys that are remembered as too large for a region.
     static let largeLimit = 64
     /// The least time between two rounds of ``tend(_:)``.
-    private static let tendNanoseconds: Int64 = 150_000_000
+    private static let tendInterval = Interval.milliseconds(150)
     /// The rounds of ``tend(_:)`` that one pass over a region takes, which is about 30 s.
     private static let sweepSteps = 180
 
@@ -36,7 +36,7 @@ struct NearKeeper {
     var hits: UInt64 = 0
     /// The number of reads that programs had reported at the last ``tend(_:)``.
     private var programReads: UInt64 = 0
-    private var nextTending = Instant(nanoseconds: .min)
+    private var nextTending = Instant.distantPast
 
     init?(_ host: any RouterHost) {
         guard let near = host.near else { return nil }
@@ -232,7 +232,7 @@ struct NearKeeper {
         guard now >= nextTending, let leases = host.leaseCells, let table = forwarder.table else {
             return
         }
-        nextTending = now.advanced(by: .nanoseconds(Self.tendNanoseconds))
+        nextTending = now + Self.tendInterval
         var reads: UInt64 = 0
         let hits = exchange(&self.hits, with: 0)
         let releases = near.useFetches { [near] fetches -> [(member: Int, NearRelease)] in

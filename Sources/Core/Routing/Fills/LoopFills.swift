@@ -30,7 +30,7 @@ struct LoopFills {
     /// The limit is needed because a thousand clients may be waiting for the same large value.
     private static let turnBytes = 4 << 20
     /// The interval at which waiting reads and leases are checked for timeouts.
-    private static let stepMilliseconds: Int64 = 10
+    private static let stepInterval = Interval.milliseconds(10)
 
     private let host: any RouterHost
     var reads = WaitingReads()
@@ -45,12 +45,17 @@ struct LoopFills {
         endings = FillEndings(loop: host.loop, of: host.loops)
     }
 
-    /// The longest time the event loop may block, or nil if no timer is needed.
+    /// True if ``finishTurn(at:hasRoom:_:)`` has work, now or later.
     @inline(__always)
-    var waitMilliseconds: Int64? {
-        if endings.hasUndispatched || endings.hasEnded { return 0 }
-        if reads.hasReady { return 1 }
-        return reads.isWaiting || endings.hasListeners ? Self.stepMilliseconds : nil
+    var isBusy: Bool {
+        endings.hasUndispatched || endings.hasEnded || reads.hasReady || reads.isWaiting
+            || endings.hasListeners
+    }
+
+    /// Returns the time by which ``finishTurn(at:hasRoom:_:)`` must be called, while it is busy.
+    func nextDeadline(after now: Instant) -> Instant {
+        if endings.hasUndispatched || endings.hasEnded { return now }
+        return reads.hasReady ? now + .milliseconds(1) : nextStep
     }
 
     // MARK: Winners
@@ -98,11 +103,11 @@ struct LoopFills {
     mutating func isFilling(_ hash: KeyHash, _ connection: ConnectionNumber, at now: Instant)
         -> Bool
     {
-        let begin = Instant(nanoseconds: now.nanoseconds - FillLeases.firstNanoseconds)
+        let begin = now - FillLeases.firstLength
         guard
             let place = wins[connection]?.firstIndex(where: { $0.hash == hash && $0.since > begin })
         else { return false }
-        wins[connection]?[place].since = Instant(nanoseconds: .min)
+        wins[connection]?[place].since = .distantPast
         return true
     }
 
@@ -230,7 +235,7 @@ struct LoopFills {
     /// in reading their replies, so only one read is retried.
     mutating func finishTurn(at now: ClockReading, hasRoom: Bool, _ forwarder: inout Forwarder) {
         if now.instant >= nextStep {
-            nextStep = now.instant.advanced(by: .milliseconds(Self.stepMilliseconds))
+            nextStep = now.instant + Self.stepInterval
             endings.step(in: host, at: now.instant)
             for connection in reads.takeDue(at: now.instant, &forwarder) {
                 ask(connection, at: now, &forwarder)
@@ -250,6 +255,6 @@ struct LoopFills {
             bytes += ask(connection, at: now, &forwarder)
             guard hasRoom else { break }
         }
-        if waitMilliseconds == nil { endings.rest() }
+        if !isBusy { endings.rest() }
     }
 }

@@ -15,10 +15,11 @@ struct WaitingRead: Sendable {
         case ready
     }
 
-    /// The first and longest retry delay in nanoseconds, used if the owner reports no fill lease.
+    /// The first and longest retry delay, used if the owner reports no fill lease.
     ///
     /// The delay grows so that a thousand waiting clients do not overload a key's new owner.
-    private static let (firstPause, longestPause): (Int64, Int64) = (10_000_000, 200_000_000)
+    private static let firstPause = Interval.milliseconds(10)
+    private static let longestPause = Interval.milliseconds(200)
 
     /// The command to send to the owner.
     let text: [UInt8]
@@ -50,8 +51,8 @@ struct WaitingRead: Sendable {
     }
 
     /// Returns the current retry delay and doubles the next one.
-    mutating func takePause() -> Int64 {
-        defer { pause = min(2 * pause, Self.longestPause) }
+    mutating func takePause() -> Interval {
+        defer { pause = min(pause * 2, Self.longestPause) }
         return pause
     }
 

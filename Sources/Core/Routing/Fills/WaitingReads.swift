@@ -16,7 +16,7 @@ struct WaitingReads: Sendable {
     /// The longest time that a read waits to be told that a fill lease has ended.
     ///
     /// The read is then retried anyway, because the key may have a new owner.
-    private static let retryNanoseconds: Int64 = 500_000_000
+    private static let retryDelay = Interval.milliseconds(500)
 
     private var reads: [ConnectionNumber: WaitingRead] = [:]
     /// The connections waiting for a lease to end, keyed by the key's hash, in arrival order.
@@ -80,8 +80,8 @@ struct WaitingReads: Sendable {
             return answer(connection, with: reply, &forwarder)
         }
         read.losingReply = reply
-        let patience = isHeld ? Self.retryNanoseconds : read.takePause()
-        read.state = .waiting(askAt: now.advanced(by: .nanoseconds(patience)))
+        let patience = isHeld ? Self.retryDelay : read.takePause()
+        read.state = .waiting(askAt: now + patience)
         reads[connection] = read
         waiting[read.hash.value, default: []].append(connection)
         waitingCount += 1
@@ -156,7 +156,7 @@ struct WaitingReads: Sendable {
             guard var read = reads[connection], case .waiting(let askAt) = read.state else {
                 continue
             }
-            let soon = now.advanced(by: .nanoseconds(read.pause))
+            let soon = now + read.pause
             // This method runs once per waiting read and visits all of them each time. Skip reads
             // that are already rescheduled, so that their backoff doubles only once.
             guard soon < askAt else { continue }

@@ -50,7 +50,7 @@ struct AwaitedValues {
     /// False while the loop's clients have too many unread replies.
     var hasRoom = true
     /// The size of the largest of the large values read recently, and the time until it counts.
-    var largest = (bytes: 0, until: Instant(nanoseconds: .min))
+    var largest = (bytes: 0, until: Instant.distantPast)
     /// The replies that have all their values or misses.
     var filled: ArraySlice<Filled> = []
     private var entries: [UInt64: Entry] = [:]
@@ -65,8 +65,10 @@ struct AwaitedValues {
 
     var isEmpty: Bool { entries.isEmpty }
 
-    /// The longest time until ``step(_:_:at:)`` must be called, unless this is empty.
-    var waitMilliseconds: Int64 { turns.isEmpty ? 50 : 1 }
+    /// Returns the time by which ``step(_:_:at:)`` must be called, unless this is empty.
+    func nextDeadline(after now: Instant) -> Instant {
+        now + .milliseconds(turns.isEmpty ? 50 : 1)
+    }
 
     /// The requests of the clients that wait.
     var requests: [PendingRequest] {
@@ -129,7 +131,7 @@ struct AwaitedValues {
         // The oldest open reply waits for room only briefly, and not if later ones are taking it.
         if queue.pointee.headNumber == request.slot {
             return hasRoom || queue.pointee.byteCount > 0
-                || request.beganAt.duration(to: now) > FlashRead.timeout
+                || now - request.beganAt > FlashRead.timeout
                 || entry.gaps.allSatisfy { $0.place.count <= Self.smallBytes }
         }
         let bytes = queue.pointee.byteCount + (lanes[request.connection]?.bytes ?? 0)
@@ -150,7 +152,7 @@ struct AwaitedValues {
         readingBytes += entry.bytes
         lanes[entry.held.reply.connection, default: Lane()].bytes += entry.bytes
         guard entry.missing > 0 else { return finish(number) }
-        begun.append((number, now.advanced(by: WaitReason.flash.timeout ?? .zero)))
+        begun.append((number, now + (WaitReason.flash.timeout ?? .zero)))
     }
 
     /// Fills a gap, unless its reply has stopped waiting.

@@ -29,7 +29,7 @@ extension ClusterRouter {
         values.current.append(gap)
         let recent = now.instant < values.largest.until ? values.largest.bytes : 0
         if gap.place.count > max(AwaitedValues.smallBytes, recent / 2) {
-            values.largest = (gap.place.count, now.instant.advanced(by: .seconds(10)))
+            values.largest = (gap.place.count, now.instant + .seconds(10))
         }
         if connection.isPeer { return .done(result) }
         return .held(result, replyStart: gap.reply.lowerBound - reply.splicedCount)

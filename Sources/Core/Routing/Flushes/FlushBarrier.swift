@@ -68,7 +68,7 @@ public struct FlushBarrier: Sendable {
         hasMissedFlush = false
         if asked > done || !prefixes.isEmpty { prefixes = current() }
         isInFlight =
-            asked > done && now < latest.since.advanced(by: WaitReason.flush.timeout ?? .zero)
+            asked > done && now < latest.since + (WaitReason.flush.timeout ?? .zero)
     }
 }
 

@@ -5,7 +5,7 @@ public import Primitives
 
 extension Forwarder {
     /// The time for which a temporary link stays after its last message.
-    private static let temporaryLinkTime = Duration.seconds(5)
+    private static let temporaryLinkTime = Interval.seconds(5)
     /// The number of messages that wait for a temporary link to open; more are dropped.
     static let waitingMessageLimit = 64
 
@@ -74,7 +74,7 @@ extension Forwarder {
             return append(message, to: link)
         }
         guard let link = temporaryLink(at: place) else { return }
-        link.pointee.keptUntil = now.advanced(by: Self.temporaryLinkTime)
+        link.pointee.keptUntil = now + Self.temporaryLinkTime
         if link.pointee.state.open != nil {
             append(message, to: link)
         } else if link.pointee.waitingMessages.count < Self.waitingMessageLimit {

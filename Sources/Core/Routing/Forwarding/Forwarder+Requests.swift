@@ -139,8 +139,9 @@ extension Forwarder {
         command.link = number
         if !isHeld {
             // With soft answers, a request waits only as long as for an owner.
-            let cut = PendingRequest.timeoutNanoseconds - Outage.waitNanoseconds
-            command.end = request.deadline.advanced(by: .nanoseconds(outages.isEnabled ? -cut : 0))
+            command.end =
+                outages.isEnabled
+                ? request.deadline - PendingRequest.timeout + Outage.writeWait : request.deadline
         }
         return park(command)
     }
@@ -153,8 +154,7 @@ extension Forwarder {
         var request = request
         if (request.failure.mayBeSoft || request.isChosen) && request.line == PendingRequest.noLine
         {
-            let left = request.deadline.nanoseconds &- now.nanoseconds
-            let deadline = Instant(nanoseconds: outages.steadyTime.nanoseconds &+ left)
+            let deadline = outages.steadyTime + (request.deadline - now)
             request.line = link.pointee.lines.add(
                 text, SentLines.Sending(epoch: epoch, steadyDeadline: deadline))
         }
@@ -171,8 +171,7 @@ extension Forwarder {
         over link: UnsafeMutablePointer<OpenLink>, _ output: inout ByteWriter
     ) {
         if request.attempts > 0 { sentCounts.again += 1 } else { sentCounts.first += 1 }
-        let latest = Instant(
-            nanoseconds: request.deadline.nanoseconds - PendingRequest.turnNanoseconds)
+        let latest = request.deadline - PendingRequest.turnMargin
         let start = output.count
         let identifier = link.pointee.add(request)
         let header = PeerFrame(

@@ -58,7 +58,7 @@ public struct Forwarder: ~Copyable {
     /// Sets the current time, at the start of an event loop iteration or during one.
     mutating func begin(at now: Instant) {
         assert(now >= self.now, "time ran backwards: \(self.now) -> \(now)")
-        outages.begin(after: now.nanoseconds &- self.now.nanoseconds)
+        outages.begin(after: now - self.now)
         self.now = now
     }
 

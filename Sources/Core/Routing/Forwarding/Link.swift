@@ -94,7 +94,7 @@ struct Link: ~Copyable {
     /// True if the link stays only for outstanding replies, or until ``keptUntil``.
     var isRetiring = false
     /// The time until which a temporary link between two near nodes stays for further messages.
-    var keptUntil = Instant(nanoseconds: .min)
+    var keptUntil = Instant.distantPast
     /// The messages that wait for a temporary link to open.
     var waitingMessages: [[UInt8]] = []
     /// The number of requests in flight at which new ones wait.

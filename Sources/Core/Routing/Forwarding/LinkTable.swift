@@ -8,7 +8,7 @@ public import Primitives
 /// link work must therefore ``activate(_:)`` it; `checkInvariants` verifies that.
 public struct LinkTable: ~Copyable {
     /// The time by which a review of idle links is delayed, so that one review serves many.
-    private static let reviewDelayNanoseconds: Int64 = 100_000_000
+    private static let reviewDelay = Interval.milliseconds(100)
 
     private(set) var places: [UnsafeMutablePointer<Link>?] = []
     /// Maps each member's index in the routing table to its link number, or to -1 for this node
@@ -17,7 +17,7 @@ public struct LinkTable: ~Copyable {
     /// The numbers of the links that may have work; a link may have been removed since.
     @usableFromInline private(set) var active: [Int] = []
     /// The time at which an idle link has to compare clocks.
-    private(set) var nextReview = Waits.never
+    private(set) var nextReview = Instant.distantFuture
     /// The link to this node itself, for retried requests whose key this node now owns.
     var own: Int?
     /// The number of requests in flight at which a link is backlogged.
@@ -68,7 +68,7 @@ public struct LinkTable: ~Copyable {
     @inline(never)
     mutating func activateAll() {
         for case let link? in places { activate(link) }
-        nextReview = Waits.never
+        nextReview = .distantFuture
     }
 
     /// Activates all links if their clocks are due, or an outage concerns every link.
@@ -84,9 +84,8 @@ public struct LinkTable: ~Copyable {
             guard let link = self[active[position]] else { continue }
             if link.pointee.isIdle(outages), let open = link.pointee.state.open {
                 link.pointee.isActive = false
-                let due = max(open.pointee.refreshDue, now).nanoseconds
-                nextReview = min(
-                    nextReview, Instant(nanoseconds: due + Self.reviewDelayNanoseconds))
+                let due = max(open.pointee.refreshDue, now)
+                nextReview = min(nextReview, due + Self.reviewDelay)
             } else {
                 if kept != position { active[kept] = active[position] }
                 kept += 1

@@ -85,7 +85,7 @@ struct OpenLink: ~Copyable {
     ///
     /// The reads that were given up before can no longer stall it by timing out.
     mutating func stallIfSilent() -> Bool {
-        guard watch.silence >= PendingRequest.timeoutNanoseconds, !isStalled else { return false }
+        guard watch.silence >= PendingRequest.timeout, !isStalled else { return false }
         isStalled = true
         return true
     }
@@ -165,9 +165,9 @@ struct OpenLink: ~Copyable {
     }
 
     /// Removes and returns the oldest request if its deadline, plus `extra`, has passed.
-    mutating func takeExpired(at now: Instant, extendedBy extra: Duration? = nil) -> PendingRequest?
+    mutating func takeExpired(at now: Instant, extendedBy extra: Interval? = nil) -> PendingRequest?
     {
-        let limit = extra.map { now.advanced(by: .zero - $0) } ?? now
+        let limit = now - (extra ?? .zero)
         let late = stragglers.firstIndex { $0.request.map { $0.deadline <= limit } ?? false }
         if let late { return takeStraggler(at: late) }
         guard oldest < next, let deadline = requests[place(of: oldest)]?.deadline, deadline <= limit
@@ -308,15 +308,12 @@ struct OpenLink: ~Copyable {
     /// The time at which the peer has to be asked for its clock again.
     var refreshDue: Instant {
         let last = max(clockDistance.comparedAt, timeAskedAt ?? clockDistance.comparedAt)
-        return Instant(nanoseconds: last.nanoseconds + ClockOffset.refreshIntervalNanoseconds)
+        return last + ClockOffset.refreshInterval
     }
 
     @inline(never)
     private mutating func askForTime(at now: Instant, epoch: UInt64, _ output: inout ByteWriter) {
-        if let timeAskedAt {
-            let waited = now.nanoseconds - timeAskedAt.nanoseconds
-            guard waited >= ClockOffset.refreshIntervalNanoseconds else { return }
-        }
+        if let timeAskedAt, now - timeAskedAt < ClockOffset.refreshInterval { return }
         timeAskedAt = now
         PeerFrame(
             .request, identifier: Self.timeQuestion, epoch: epoch,

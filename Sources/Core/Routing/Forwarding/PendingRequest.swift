@@ -7,12 +7,12 @@ public import Primitives
 /// It holds no references, because it is copied several times on its way.
 struct PendingRequest: Sendable {
     /// The time to wait for a reply.
-    static let timeoutNanoseconds: Int64 = 1_000_000_000
+    static let timeout = Interval.seconds(1)
     /// The other node must start executing the request at least this long before the timeout.
     ///
     /// The margin is needed because that node checks deadlines only once per event loop iteration,
     /// and the iteration must finish before this node gives up.
-    static let turnNanoseconds: Int64 = 100_000_000
+    static let turnMargin = Interval.milliseconds(100)
 
     /// The connection that gets the reply.
     let connection: ConnectionNumber
@@ -70,7 +70,7 @@ struct PendingRequest: Sendable {
         self.connection = connection
         self.slot = slot
         hash = command.hash
-        deadline = Instant(nanoseconds: now.nanoseconds + Self.timeoutNanoseconds)
+        deadline = now + Self.timeout
         keyBits = 1 &<< command.hash.value
         self.keyCount = Int32(keyCount)
         self.part = part
@@ -86,18 +86,16 @@ struct PendingRequest: Sendable {
 
     /// The time at which the client's command started.
     var beganAt: Instant {
-        let postponed = Int64(postponedMilliseconds) &* 1_000_000
-        return Instant(nanoseconds: deadline.nanoseconds &- Self.timeoutNanoseconds &- postponed)
+        deadline - Self.timeout - .milliseconds(Int64(postponedMilliseconds))
     }
 
     /// Gives a request that has waited for an owner a full timeout from `now`.
     ///
     /// - Precondition: The request has waited less than the timeout of ``WaitReason/owner``.
     mutating func postponeDeadline(from now: Instant) {
-        let began = beganAt.nanoseconds
-        postponedMilliseconds = Int16((now.nanoseconds - began) / 1_000_000)
-        deadline = Instant(
-            nanoseconds: began + Int64(postponedMilliseconds) * 1_000_000 + Self.timeoutNanoseconds)
+        let began = beganAt
+        postponedMilliseconds = Int16((now - began).wholeMilliseconds)
+        deadline = began + .milliseconds(Int64(postponedMilliseconds)) + Self.timeout
     }
 
     /// The number of values that the reply may contain.
@@ -152,27 +150,23 @@ struct PendingRequest: Sendable {
     /// The shortest and longest delay before retrying a request whose key is changing owners.
     ///
     /// The range is wide because a hand-off takes milliseconds but other changes take longer.
-    private static let retryDelayNanoseconds: ClosedRange<Int64> = 3_000_000...50_000_000
+    private static let retryDelays = Interval.milliseconds(3)...Interval.milliseconds(50)
     /// The retry delay is the time already waited divided by this, so that it adds little latency.
     private static let retryDelayDivisor: Int64 = 4
     /// The minimum time that must remain before a request's deadline for it to be retried.
     ///
     /// With less time, a slightly slow reply would time out and make the link look dead.
-    private static let marginNanoseconds: Int64 = 400_000_000
+    private static let retryMargin = Interval.milliseconds(400)
 
     /// The latest time at which the request may be sent.
     var lastSending: Instant {
-        Instant(nanoseconds: deadline.nanoseconds - Self.marginNanoseconds)
+        deadline - Self.retryMargin
     }
 
     /// Returns the time of the next retry, for a key that its new owner may not be serving yet.
     func nextSending(at now: Instant) -> Instant {
-        let waited = now.nanoseconds - beganAt.nanoseconds
-        let (least, most) = (
-            Self.retryDelayNanoseconds.lowerBound, Self.retryDelayNanoseconds.upperBound
-        )
-        let patience = max(least, min(waited / Self.retryDelayDivisor, most))
-        return Instant(nanoseconds: now.nanoseconds + patience)
+        let delay = (now - beganAt) / Self.retryDelayDivisor
+        return now + max(Self.retryDelays.lowerBound, min(delay, Self.retryDelays.upperBound))
     }
 }
 

@@ -45,9 +45,9 @@ struct ReadWindow: Sendable {
     /// The time without a reply after which a link's reads no longer count toward the window.
     ///
     /// A node that hangs therefore delays reads from other nodes only this long.
-    static let silenceNanoseconds: Int64 = 100_000_000
-    /// Milliseconds between two checks for silent links while clients wait.
-    private static let checkMilliseconds: Int64 = 20
+    static let silenceLimit = Interval.milliseconds(100)
+    /// The time between two checks for silent links while clients wait.
+    private static let checkInterval = Interval.milliseconds(20)
 
     /// The window's size in bytes.
     var limitBytes: Int
@@ -98,8 +98,8 @@ struct ReadWindow: Sendable {
         for number in links.active {
             guard let open = links[number]?.pointee.state.open else { continue }
             let reads = open.pointee.awaitedReads
-            let silence = now.nanoseconds - open.pointee.progressAt.nanoseconds
-            let isSilent = silence >= Self.silenceNanoseconds
+            let silence = now - open.pointee.progressAt
+            let isSilent = silence >= Self.silenceLimit
             if !isSilent { awaited += reads }
             // A silent link gets one window of its own, after which only its clients wait.
             open.pointee.isLagging = isSilent && !hasRoom(after: reads, 0)
@@ -221,8 +221,11 @@ struct ReadWindow: Sendable {
         (calledCount, owesRead) = (0, false)
     }
 
-    /// The longest time that the event loop may sleep, or nil if no client waits.
-    var waitMilliseconds: Int64? { waiting.isEmpty ? nil : canCall ? 0 : Self.checkMilliseconds }
+    /// Returns the time by which the clients that wait must be checked.
+    func nextDeadline(after now: Instant) -> Instant {
+        guard !waiting.isEmpty else { return .distantFuture }
+        return canCall ? now : now + Self.checkInterval
+    }
 
     /// Describes a mismatch between the queue and the connections, or returns nil if there is none.
     func brokenInvariant(_ connections: borrowing ConnectionTable) -> String? {

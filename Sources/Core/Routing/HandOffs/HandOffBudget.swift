@@ -7,29 +7,30 @@ internal import Primitives
 /// to the requests that the loops at both ends have served since the previous one.
 struct HandOffBudget {
     /// The length of one slice of hand-off work between serving clients.
-    static let sliceNanoseconds: Int64 = 150_000
+    static let slice = Interval.microseconds(150)
     /// A busy event loop's time divided by the time that hand-offs may take.
     static let divisor: Int64 = 6
     /// The pause for each request, so that a loop counts as busy from 17,000 requests a second.
-    static let requestNanoseconds: Int64 = 50_000
+    static let pausePerRequest = Interval.microseconds(50)
     /// The cost of a message outside the slice, in the kernel's `send` and in reading the reply.
     ///
     /// Measured on loopback. Charging it also paces the target, which has to apply the message.
-    static let (messageNanoseconds, nanosecondsPerKibibyte): (Int64, Int64) = (15_000, 300)
+    static let costPerMessage = Interval.microseconds(15)
+    static let costPerKibibyte = Interval(nanoseconds: 300)
     /// The most time by which a late slice brings the next one forward.
     ///
     /// A loop sleeps in whole milliseconds, and would otherwise use only half of its budget.
-    static let creditNanoseconds = sliceNanoseconds * divisor
+    static let credit = slice * divisor
     /// The most that a slice's duration counts, since a longer slice was waiting for a CPU.
-    static let longestNanoseconds: Int64 = 1_000_000
+    static let longestSlice = Interval.milliseconds(1)
     /// The number of requests that stands for any higher or unknown number.
     private static let manyRequests = UInt64(UInt8.max)
 
     /// The time at which the next slice may begin.
-    private var next: Int64 = 0
-    private var start: Int64 = 0
+    private var next = Instant(nanoseconds: 0)
+    private var start = Instant(nanoseconds: 0)
     /// The cost of this slice's messages.
-    private var charged: Int64 = 0
+    private var charged = Interval.zero
     /// The loop's total of requests at the end of the last slice, and in its last answer.
     private var (counted, reported): (UInt64, UInt64) = (0, 0)
     /// The requests that the other end has reported since the last slice.
@@ -38,22 +39,25 @@ struct HandOffBudget {
     private(set) var isIdle = false
 
     /// Returns true if a slice may begin.
-    func isDue(at now: Instant) -> Bool { now.nanoseconds >= next }
+    func isDue(at now: Instant) -> Bool { now >= next }
 
     /// Lets the next slice begin at once.
-    mutating func skipPause(at now: Instant) { next = now.nanoseconds }
+    mutating func skipPause(at now: Instant) { next = now }
 
     /// Starts a slice.
-    mutating func begin(at now: Instant) { (start, charged) = (now.nanoseconds, 0) }
+    mutating func begin(at now: Instant) {
+        start = now
+        charged = .zero
+    }
 
     /// Adds the cost of sending a message to the current slice.
     mutating func charge(messageBytes bytes: Int) {
-        charged += Self.messageNanoseconds + Int64(bytes >> 10) * Self.nanosecondsPerKibibyte
+        charged += Self.costPerMessage + Self.costPerKibibyte * Int64(bytes >> 10)
     }
 
     /// Returns true until the slice, or its first half, is used up.
     func hasTime(at now: Instant, inFirstHalf: Bool = false) -> Bool {
-        now.nanoseconds - start + charged < Self.sliceNanoseconds / (inFirstHalf ? 2 : 1)
+        now - start + charged < Self.slice / (inFirstHalf ? 2 : 1)
     }
 
     /// Ends the slice, and schedules the next; `served` is ``RouterHost/servedRequests``.
@@ -61,9 +65,9 @@ struct HandOffBudget {
         let requests = Self.take(served, since: &counted) + heard
         (heard, isIdle) = (0, requests == 0)
         guard !isIdle else { return next = start }
-        let cost = min(now.nanoseconds - start, Self.longestNanoseconds) + charged
-        let pause = min(cost * (Self.divisor - 1), Int64(requests) * Self.requestNanoseconds)
-        next = min(max(next, start - Self.creditNanoseconds), start) + cost + pause
+        let cost = min(now - start, Self.longestSlice) + charged
+        let pause = min(cost * (Self.divisor - 1), Self.pausePerRequest * Int64(requests))
+        next = min(max(next, start - Self.credit), start) + cost + pause
     }
 
     // MARK: The other end's requests

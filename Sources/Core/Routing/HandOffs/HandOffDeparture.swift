@@ -3,23 +3,20 @@ internal import Primitives
 
 /// One event loop's state for an outgoing hand-off.
 struct HandOffDeparture: Sendable {
-    /// The time without progress after which a hand-off is cancelled.
-    ///
-    /// The first value applies if the target is unreachable, the second if it is connected but
-    /// silent.
-    private static let (lostNanoseconds, silentNanoseconds): (Int64, Int64) = (
-        5_000_000_000, 30_000_000_000
-    )
+    /// The time without progress after which a hand-off to an unreachable target is cancelled.
+    private static let lostTimeout = Interval.seconds(5)
+    /// The same time for a target that is connected but silent.
+    private static let silentTimeout = Interval.seconds(30)
     /// The longest time to wait for a target to purge its old items, or for this node to load its
     /// own after a restart.
-    private static let preparingNanoseconds: Int64 = 300_000_000_000
+    private static let preparingTimeout = Interval.seconds(300)
     /// The number of consecutive reconnects after which sent data no longer counts as progress.
     ///
     /// The hand-off can then time out. Its own data is probably what breaks the link, so it would
     /// otherwise be resent forever.
     private static let attemptLimit = 32
     /// The interval between reports to the control plane.
-    private static let reportNanoseconds: Int64 = 1_000_000_000
+    private static let reportInterval = Interval.seconds(1)
 
     /// The hand-off ID.
     let id: UInt64
@@ -54,7 +51,7 @@ struct HandOffDeparture: Sendable {
     mutating func update(opening: Int, at now: Instant) -> Bool {
         guard opening != self.opening else { return false }
         (self.opening, unanswered) = (opening, 0)
-        if now.nanoseconds - openedAt.nanoseconds >= Self.silentNanoseconds { attempts = 0 }
+        if now - openedAt >= Self.silentTimeout { attempts = 0 }
         attempts += 1
         openedAt = now
         return true
@@ -67,7 +64,7 @@ struct HandOffDeparture: Sendable {
 
     /// Extends the stall timeout, because the target or this node is not ready yet.
     mutating func noteWaiting(at now: Instant) {
-        if now.nanoseconds - beganAt.nanoseconds < Self.preparingNanoseconds { movedAt = now }
+        if now - beganAt < Self.preparingTimeout { movedAt = now }
     }
 
     /// Returns true if the hand-off has stalled and should be cancelled.
@@ -75,9 +72,9 @@ struct HandOffDeparture: Sendable {
     /// This returns true at most once per report interval.
     mutating func isStuck(isReachable: Bool, at now: Instant) -> Bool {
         guard !isFinishing else { return false }
-        let patience = isReachable ? Self.silentNanoseconds : Self.lostNanoseconds
-        guard now.nanoseconds - movedAt.nanoseconds >= patience else { return false }
-        movedAt = Instant(nanoseconds: now.nanoseconds - patience + Self.reportNanoseconds)
+        let patience = isReachable ? Self.silentTimeout : Self.lostTimeout
+        guard now - movedAt >= patience else { return false }
+        movedAt = now - patience + Self.reportInterval
         return true
     }
 }

@@ -6,14 +6,14 @@ internal import Primitives
 /// The progress of a node's hand-offs across all its event loops.
 public struct HandOffProgress: Sendable {
     /// The interval at which a report to the control plane is repeated.
-    private static let reportNanoseconds: Int64 = 200_000_000
+    private static let reportInterval = Interval.milliseconds(200)
     /// The time after which a new owner stops waiting for a silent source's final changes.
-    private static let silenceNanoseconds: Int64 = 500_000_000
+    private static let silenceLimit = Interval.milliseconds(500)
     /// The longest time that a new owner waits for the final changes, even if the source responds.
     ///
     /// A limit is needed because no node serves the arcs during the wait. It is long enough for any
     /// serve lease that the source held for the arcs to expire.
-    private static let lastChangesTimeoutNanoseconds: Int64 = 3_000_000_000
+    private static let lastChangesTimeout = Interval.seconds(3)
 
     /// An incoming hand-off.
     private struct Arrival {
@@ -108,11 +108,11 @@ public struct HandOffProgress: Sendable {
     mutating func giveUpIfLost(isSourceMember: Bool, at now: Instant) -> Bool {
         guard let waiting = arrival, waiting.state == .underWay, let switched = waiting.switched
         else { return false }
-        let silent = now.nanoseconds - max(waiting.lastHeard, switched).nanoseconds
-        let waited = now.nanoseconds - switched.nanoseconds
+        let silent = now - max(waiting.lastHeard, switched)
+        let waited = now - switched
         guard
-            !isSourceMember || silent >= Self.silenceNanoseconds
-                || waited >= Self.lastChangesTimeoutNanoseconds
+            !isSourceMember || silent >= Self.silenceLimit
+                || waited >= Self.lastChangesTimeout
         else { return false }
         arrival?.state = .undelivered
         return true
@@ -123,7 +123,7 @@ public struct HandOffProgress: Sendable {
         guard let known = arrival, known.id == id, now >= known.nextReport,
             known.state == .delivered || known.state == .undelivered
         else { return nil }
-        arrival?.nextReport = now.advanced(by: .nanoseconds(Self.reportNanoseconds))
+        arrival?.nextReport = now + Self.reportInterval
         return known.state == .delivered ? .delivered : .undelivered
     }
 
@@ -141,7 +141,7 @@ public struct HandOffProgress: Sendable {
         if isReady { departures[place].ready |= bit } else { departures[place].ready &= ~bit }
         guard departures[place].ready.nonzeroBitCount == loops, now >= departures[place].nextReport
         else { return false }
-        departures[place].nextReport = now.advanced(by: .nanoseconds(Self.reportNanoseconds))
+        departures[place].nextReport = now + Self.reportInterval
         return true
     }
 

@@ -43,7 +43,7 @@ public struct LoopHandOffs {
     /// The maximum number of unsent bytes on the link, since client requests queue behind them.
     private static let backlogBytes = 128 << 10
     /// The interval at which an event loop checks idle hand-offs.
-    private static let idleMilliseconds: Int64 = 5
+    private static let idleInterval = Interval.milliseconds(5)
 
     /// This event loop's index, and the number of event loops.
     ///
@@ -84,11 +84,11 @@ public struct LoopHandOffs {
         !departures.isEmpty || incoming != nil || isPurging || restamping.isActive
     }
 
-    /// The longest time the event loop may block.
-    var waitMilliseconds: Int64 {
+    /// Returns the time by which active hand-offs must be driven again.
+    func nextDeadline(after now: Instant) -> Instant {
         // Do not block, because no node serves the arcs until their final changes are sent.
-        if mayContinue || isBusy && departures.contains(where: \.isFinishing) { return 0 }
-        return isBusy ? 1 : Self.idleMilliseconds
+        if mayContinue || isBusy && departures.contains(where: \.isFinishing) { return now }
+        return now + (isBusy ? .milliseconds(1) : Self.idleInterval)
     }
 
     // MARK: Routing tables

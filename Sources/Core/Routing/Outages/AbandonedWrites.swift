@@ -18,12 +18,12 @@ public import Primitives
 /// Detects that an event loop has stalled for so long that its clients may have timed out.
 public struct StallWatch: Sendable {
     /// The shortest wait after which a hang-up counts as a timeout.
-    public static let timeout = Duration.nanoseconds(Outage.waitNanoseconds)
+    public static let timeout = Outage.writeWait
     /// The longest sleep of a thread that watches for other threads; half of ``timeout``.
-    public static let checkMilliseconds = Int(Outage.waitNanoseconds / 2_000_000)
+    public static let checkInterval = timeout / 2
 
     @usableFromInline var lastCheck: Instant
-    @usableFromInline var lastStall = Instant(nanoseconds: .min / 2)
+    @usableFromInline var lastStall = Instant.distantPast
 
     /// Creates the watch of an event loop that starts now.
     public init(at now: Instant) { lastCheck = now }
@@ -34,7 +34,7 @@ public struct StallWatch: Sendable {
     @inlinable
     public mutating func hasStalled(at now: Instant) -> Bool {
         defer { lastCheck = now }
-        let hasStalled = now.nanoseconds &- lastCheck.nanoseconds >= Outage.waitNanoseconds
+        let hasStalled = now - lastCheck >= Outage.writeWait
         if hasStalled { lastStall = now }
         return hasStalled
     }
@@ -49,7 +49,7 @@ public struct StallWatch: Sendable {
     /// Returns true if the last stall is so recent that a client's hang-up may still be arriving.
     ///
     /// A hang-up waits behind the input that did not fit into the socket's receive buffer.
-    public func isRecent(at now: Instant) -> Bool { lastStall.duration(to: now) < Self.timeout }
+    public func isRecent(at now: Instant) -> Bool { now - lastStall < Self.timeout }
 }
 
 extension Command {
@@ -90,7 +90,7 @@ extension ClusterRouter {
 
 extension LoopOutages {
     /// The wait for an owner that shows an outage; a key moves faster between healthy nodes.
-    private static let ownerlessWait = Duration.milliseconds(50)
+    private static let ownerlessWait = Interval.milliseconds(50)
 
     /// Gives up the writes of a client that has hung up, if it may have timed out.
     ///
@@ -105,8 +105,8 @@ extension LoopOutages {
         let now = forwarder.now
         let sent = forwarder.values(of: connection)
         let hasGivenUp =
-            isLate || sent.contains { $0.began.duration(to: now) >= StallWatch.timeout }
-        let outageStart = now.advanced(by: .zero - Self.ownerlessWait)
+            isLate || sent.contains { now - $0.began >= StallWatch.timeout }
+        let outageStart = now - Self.ownerlessWait
         let isInOutage = forwarder.waits.parked[.owner].contains {
             $0.request.connection == connection && $0.answer != nil
                 && $0.request.beganAt <= outageStart
@@ -138,7 +138,7 @@ extension Forwarder {
             .map {
                 (
                     $0.text, $0.request.beganAt,
-                    $0.end.advanced(by: .nanoseconds(PendingRequest.timeoutNanoseconds))
+                    $0.end + PendingRequest.timeout
                 )
             }
         for case let link? in links.places {

@@ -72,13 +72,13 @@ extension Link {
                 .encode(into: &output.bytes)
         }
         let silence = open.pointee.watch.silence
-        if silence >= Outage.waitNanoseconds { outages.hasSlowReplies = true }
-        guard silence >= Outage.waitNanoseconds, !open.pointee.watch.isSilent else {
+        if silence >= Outage.writeWait { outages.hasSlowReplies = true }
+        guard silence >= Outage.writeWait, !open.pointee.watch.isSilent else {
             if outage?.isIdle(at: now) == true && takesRequests { outage = nil }
             return false
         }
         open.pointee.watch.isSilent = true
-        outage = outage ?? Outage(since: Instant(nanoseconds: now.nanoseconds - silence))
+        outage = outage ?? Outage(since: now - silence)
         return true
     }
 }

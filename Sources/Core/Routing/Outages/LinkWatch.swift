@@ -8,39 +8,39 @@ struct LinkWatch: Sendable {
     /// The request number reserved for probes.
     static let probeNumber = UInt64.max - 1
     /// The longest time between two checks while a reply is awaited.
-    static let checkMilliseconds: Int64 = 20
+    static let checkInterval = Interval.milliseconds(20)
     /// The silence after which the peer is probed.
-    private static let probeNanoseconds: Int64 = 50_000_000
+    private static let probeDelay = Interval.milliseconds(50)
     /// The most that one check adds to the silence, so that a loop does not blame the peer for a
     /// stall of its own.
-    static let stepNanoseconds: Int64 = 50_000_000
+    static let longestStep = Interval.milliseconds(50)
 
     /// The time for which a reply has been awaited and nothing has arrived.
-    private(set) var silence: Int64 = 0
+    private(set) var silence = Interval.zero
     /// True if the peer gets no requests until it is heard again.
     var isSilent = false
     /// True if a reply is awaited even without requests, because the link may be dead.
     var isDoubted = false
     private var lastCheck: Instant?
-    private var lastProbe = Instant(nanoseconds: .min / 2)
+    private var lastProbe = Instant.distantPast
     private var isProbing = false
 
     /// Records that bytes have arrived.
-    mutating func hear() { (silence, isSilent, isDoubted, lastCheck) = (0, false, false, nil) }
+    mutating func hear() { (silence, isSilent, isDoubted, lastCheck) = (.zero, false, false, nil) }
 
     /// Updates the silence; `isAwaited` is true if requests are in flight.
     mutating func check(isAwaited: Bool, at now: Instant) {
         guard isAwaited || isSilent || isDoubted else { return hear() }
         if let lastCheck {
-            silence += min(now.nanoseconds - lastCheck.nanoseconds, Self.stepNanoseconds)
+            silence += min(now - lastCheck, Self.longestStep)
         }
         lastCheck = now
     }
 
     /// Returns true if the caller must send a probe now.
     mutating func beginProbe(at now: Instant) -> Bool {
-        guard silence >= Self.probeNanoseconds, !isProbing,
-            now >= lastProbe.advanced(by: .milliseconds(Self.checkMilliseconds))
+        guard silence >= Self.probeDelay, !isProbing,
+            now >= lastProbe + Self.checkInterval
         else { return false }
         (lastProbe, isProbing) = (now, true)
         return true

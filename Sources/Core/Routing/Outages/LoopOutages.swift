@@ -38,9 +38,14 @@ struct LoopOutages {
         deletes = OwedDeletes(host)
     }
 
-    /// Returns the longest time until ``step(_:)`` must be called, or nil if there is no work.
-    func waitMilliseconds(_ forwarder: borrowing Forwarder) -> Int64? {
-        deletes.isEmpty && !forwarder.waits.parked.reasons[.delete] ? nil : deletes.waitMilliseconds
+    /// Returns true if ``step(_:)`` has work, now or later.
+    func isBusy(_ forwarder: borrowing Forwarder) -> Bool {
+        !deletes.isEmpty || forwarder.waits.parked.reasons[.delete]
+    }
+
+    /// Returns the time by which ``step(_:)`` must be called.
+    func nextDeadline(_ forwarder: borrowing Forwarder) -> Instant {
+        isBusy(forwarder) ? deletes.nextDeadline(after: forwarder.now) : .distantFuture
     }
 
     /// Returns true if commands on a key must wait for an owed delete.
@@ -142,8 +147,7 @@ struct LoopOutages {
         let retries = forwarder.waits.parked.take(.owner) { $0.request.connection == connection }
         // An earlier write of the connection may still wait on this node.
         let isAlone = forwarder.replies.connections.find(connection)?.pointee.waitingCount == 1
-        let least = forwarder.now.advanced(
-            by: .nanoseconds(isAlone ? 0 : PendingRequest.timeoutNanoseconds))
+        let least = isAlone ? forwarder.now : forwarder.now + PendingRequest.timeout
         for retry in retries {
             guard let answer = retry.answer, !answer.isAdd else { continue }
             // The ledger counts an overflow; there is no client left to tell.

@@ -1,17 +1,17 @@
 // The clock that decides whether a write waits, gets a soft answer or gets an error.
-internal import Primitives
+public import Primitives
 
 /// A period in which one owner executes no writes, counted from the first write that had to wait.
 @usableFromInline
 struct Outage: Equatable, Sendable {
     /// The age up to which writes wait for the owner; MediaWiki's timeout is 500 ms.
-    @inlinable static var waitNanoseconds: Int64 { 400_000_000 }
+    @inlinable static var writeWait: Interval { .milliseconds(400) }
     /// The age up to which deletes wait for the owner; most clients' timeouts are a second or more.
-    static let deleteWaitNanoseconds: Int64 = 800_000_000
+    static let deleteWait = Interval.milliseconds(800)
     /// The age from which writes get errors; a lost node is replaced in about half this time.
-    static let limitNanoseconds: Int64 = 5_000_000_000
+    static let limit = Interval.seconds(5)
     /// The time without writes after which the clock no longer describes what clients have seen.
-    static let gapNanoseconds: Int64 = 2_000_000_000
+    static let gap = Interval.seconds(2)
 
     private(set) var began: Instant
     private var lastWrite: Instant
@@ -30,12 +30,12 @@ struct Outage: Equatable, Sendable {
 
     /// Returns true if no write has run into the outage for a while.
     func isIdle(at now: Instant) -> Bool {
-        now.nanoseconds - lastWrite.nanoseconds >= Self.gapNanoseconds
+        now - lastWrite >= Self.gap
     }
 
     /// Returns true if the outage has lasted too long for soft answers.
     func isOverLimit(at now: Instant) -> Bool {
-        now.nanoseconds - began.nanoseconds >= Self.limitNanoseconds
+        now - began >= Self.limit
     }
 }
 

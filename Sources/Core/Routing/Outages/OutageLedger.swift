@@ -12,7 +12,7 @@ public struct OutageLedger: Sendable {
     /// The longest time for which a stopping node delivers its owed deletes before it leaves.
     ///
     /// A lost owner is replaced in about half this time.
-    public static let stopTimeout = Duration.nanoseconds(Outage.limitNanoseconds)
+    public static let stopTimeout = Outage.limit
 
     /// The number of writes that got a soft answer without having been executed.
     public private(set) var earlyAnswers: UInt64 = 0

@@ -18,7 +18,7 @@ struct OutageState {
     /// True if a write may have waited for long enough to begin a ``SlowReply``.
     var hasSlowReplies = false
     /// The time at which the slow replies are next checked.
-    var nextSlowCheck = Instant(nanoseconds: .min)
+    var nextSlowCheck = Instant.distantPast
     /// True if a link has to be checked for silence soon.
     var isWatching = false
     /// True if a link is held for a peer that restarts in place.
@@ -34,12 +34,12 @@ struct OutageState {
     /// The time for which this node has had no serve lease.
     private var leaseless: Outage?
 
-    /// Begins an event loop iteration, this many nanoseconds after the previous one.
+    /// Begins an event loop iteration, this long after the previous one.
     @inline(__always)
-    mutating func begin(after nanoseconds: Int64) {
-        (isWatching, isHolding) = (false, false)
-        steadyTime = Instant(
-            nanoseconds: steadyTime.nanoseconds &+ min(nanoseconds, LinkWatch.stepNanoseconds))
+    mutating func begin(after gap: Interval) {
+        isWatching = false
+        isHolding = false
+        steadyTime = steadyTime + min(gap, LinkWatch.longestStep)
     }
 
     /// Records a new routing table.
@@ -53,7 +53,7 @@ struct OutageState {
     mutating func isStarting(at now: Instant) -> Bool {
         let began = firstCommand ?? now
         firstCommand = began
-        return now < began.advanced(by: .seconds(1))
+        return now < began + .seconds(1)
     }
 
     /// Records whether this node has a serve lease.
@@ -105,11 +105,11 @@ struct OutageState {
         guard answer.early != nil else {
             hasSlowReplies = true
             guard answer.late != nil else { return true }
-            let end = began.advanced(by: .nanoseconds(Outage.deleteWaitNanoseconds))
+            let end = began + Outage.deleteWait
             (retry.due, retry.isOverdue) = (min(retry.due, end), now >= end)
             return true
         }
-        let end = began.advanced(by: .nanoseconds(Outage.waitNanoseconds))
+        let end = began + Outage.writeWait
         retry.due = min(retry.due, end)
         if now >= end || !isWhole { retry.giveUp(at: now) }
         return true

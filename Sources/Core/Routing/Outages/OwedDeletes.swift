@@ -36,7 +36,7 @@ struct OwedDeletes {
         /// The targets that are still to be deleted, one after the other.
         var targets: [Target] = []
         /// The time after which an item must have been written to be spared.
-        var since = Instant(nanoseconds: .min)
+        var since = Instant.distantPast
         /// True if the delete in flight does not cover the latest write.
         var isOutdated = false
 
@@ -57,13 +57,13 @@ struct OwedDeletes {
     /// The maximum number of deletes in flight, and of keys examined in one event loop iteration.
     private static let (sentLimit, stepLimit) = (1_024, 256)
     /// The pause between two passes over the deletes that could not be delivered.
-    private static let passMilliseconds: Int64 = 10
+    private static let passInterval = Interval.milliseconds(10)
 
     private let host: any RouterHost
     private var debts: [[UInt8]: Debt] = [:]
     /// The keys that the current pass has yet to examine, and those for the next pass.
     private var (pass, nextPass): ([[UInt8]], [[UInt8]]) = ([], [])
-    private var passDue = Instant(nanoseconds: .min)
+    private var passDue = Instant.distantPast
     private var sent: [Int: SentDelete] = [:]
     private var nextNumber = 0
 
@@ -76,8 +76,11 @@ struct OwedDeletes {
         debts.map { InheritedDelete(key: $0.key, isAdd: $0.value.targets == [.nothing]) }
             .sorted { $0.key.lexicographicallyPrecedes($1.key) }
     }
-    /// The longest time until ``send(_:)`` must be called again.
-    var waitMilliseconds: Int64 { pass.isEmpty ? Self.passMilliseconds : 1 }
+
+    /// Returns the time by which ``send(_:)`` must be called again.
+    func nextDeadline(after now: Instant) -> Instant {
+        now + (pass.isEmpty ? Self.passInterval : .milliseconds(1))
+    }
 
     /// Records a delete that spares items written after `since`; returns false if there is no room.
     ///
@@ -129,7 +132,7 @@ struct OwedDeletes {
             guard let key = pass.popLast() else { break }
             if !send(key, &forwarder) { nextPass.append(key) }
         }
-        passDue = forwarder.now.advanced(by: .milliseconds(Self.passMilliseconds))
+        passDue = forwarder.now + Self.passInterval
     }
 
     private mutating func send(
@@ -178,7 +181,7 @@ struct OwedDeletes {
         case .outliving, .any: break
         }
         // The owner's clock may run up to 2 % faster or slower.
-        let age = (forwarder.now.nanoseconds - debt.since.nanoseconds) / 1_030_000
+        let age = ((forwarder.now - debt.since) / 103 * 100).wholeMilliseconds
         if maySpare && age > 0 {
             text.append(text: " Y\(age)")
             let isAwaited = forwarder.waits.parked[.delete].contains { $0.answer?.key == key }

@@ -9,9 +9,9 @@ internal import Primitives
 /// Decides which commands of one event loop wait for this node's return.
 struct ReturnWait {
     /// The time without commands which shows that the clients could not reach this node either.
-    private static let silence = Duration.seconds(1)
+    private static let silence = Interval.seconds(1)
     /// The longest time for which commands wait, once for each lost lease.
-    private static let limit = Duration.seconds(3)
+    private static let limit = Interval.seconds(3)
 
     /// True from the loss of the serve lease until a while after it is back.
     private(set) var isActive = false
@@ -35,7 +35,7 @@ struct ReturnWait {
         guard isHeld else { return (isActive, regainedAt) = (lastSign != nil, nil) }
         let since = regainedAt ?? now
         regainedAt = since
-        guard since.duration(to: now) >= Self.limit else { return }
+        guard now - since >= Self.limit else { return }
         (isActive, lastSign, regainedAt, end) = (false, now, nil, nil)
     }
 
@@ -49,8 +49,8 @@ struct ReturnWait {
     mutating func holds(
         _ key: RawSpan, _ hash: KeyHash, _ verdict: ServeGate.Verdict, at now: Instant
     ) -> Bool {
-        if end == nil, let lastSign, lastSign.duration(to: now) >= Self.silence {
-            end = now.advanced(by: Self.limit)
+        if end == nil, let lastSign, now - lastSign >= Self.silence {
+            end = now + Self.limit
         }
         lastSign = now
         guard let end, now < end else { return false }

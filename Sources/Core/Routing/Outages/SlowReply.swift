@@ -31,9 +31,9 @@ struct SlowReply: Sendable {
     /// The size of the first piece; Perl's Cache::Memcached takes a single byte for a whole reply.
     private static let firstPieceBytes = 2
     /// The time between pieces, which stays below MediaWiki's timeout of 0.5 s.
-    private static let interval = Duration.milliseconds(420)
+    private static let interval = Interval.milliseconds(420)
     /// The time before each of the last two bytes, which clients with a timeout of 1 s survive.
-    private static let lastInterval = Duration.milliseconds(850)
+    private static let lastInterval = Interval.milliseconds(850)
 
     private let beginning: [UInt8]
     private var sent = 0
@@ -51,7 +51,7 @@ struct SlowReply: Sendable {
             guard let word else { return nil }
             beginning = Array(word.rawValue.utf8.dropLast())
         }
-        due = began.advanced(by: Self.interval)
+        due = began + Self.interval
     }
 
     /// Returns the next piece if it is due.
@@ -59,7 +59,7 @@ struct SlowReply: Sendable {
         guard sent < beginning.count, now >= due else { return nil }
         let start = sent
         sent = max(Self.firstPieceBytes, sent + 1)
-        due = now.advanced(by: beginning.count - sent <= 2 ? Self.lastInterval : Self.interval)
+        due = now + (beginning.count - sent <= 2 ? Self.lastInterval : Self.interval)
         return beginning[start..<sent]
     }
 
@@ -77,20 +77,20 @@ extension Forwarder {
     @inline(never)
     mutating func continueSlowReplies(_ held: borrowing HeldReplies) {
         guard now >= outages.nextSlowCheck else { return }
-        outages.nextSlowCheck = now.advanced(by: .milliseconds(LinkWatch.checkMilliseconds / 2))
+        outages.nextSlowCheck = now + LinkWatch.checkInterval / 2
         // A write that was not sent is answered after 0.4 s, and only a delete waits longer.
         var writes = waits.parked[.delete].map { (request: $0.request, isLost: true) }
         writes += waits.parked[.owner].filter { $0.request.verb == .delete && $0.answer != nil }
             .map { ($0.request, false) }
         for case let link? in links.places {
             guard let open = link.pointee.state.open, open.pointee.watch.isSilent else { continue }
-            let isLost = open.pointee.watch.silence >= Outage.deleteWaitNanoseconds
+            let isLost = open.pointee.watch.silence >= Outage.deleteWait
             open.pointee.forEach { if $0.line >= 0 { writes.append(($0, isLost)) } }
         }
         let doubtful = outages.hasBackups ? doubtfulWrites() : []
         if outages.hasBackups {
             writes += chosenWrites(held).map {
-                ($0, now.nanoseconds - $0.beganAt.nanoseconds >= Outage.deleteWaitNanoseconds)
+                ($0, now - $0.beganAt >= Outage.deleteWait)
             }
         }
         outages.hasSlowReplies = !writes.isEmpty
@@ -123,7 +123,7 @@ extension Forwarder {
         var slots: Set<Slot> = []
         for number in links.active {
             guard let open = links[number]?.pointee.state.open,
-                open.pointee.watch.silence >= Outage.waitNanoseconds / 2
+                open.pointee.watch.silence >= Outage.writeWait / 2
             else { continue }
             open.pointee.forEach { if $0.isChosen { slots.insert(Slot($0)) } }
         }
@@ -132,7 +132,7 @@ extension Forwarder {
 
     /// Returns the writes of chosen keys that have long waited for an owner or its backup node.
     private func chosenWrites(_ held: borrowing HeldReplies) -> [PendingRequest] {
-        let time = now.advanced(by: .nanoseconds(-Outage.waitNanoseconds))
+        let time = now - Outage.writeWait
         var writes = held.requests(since: time) + waits.parked[.owner].map(\.request)
         for number in links.active {
             links[number]?.pointee.state.open?.pointee.forEach {

@@ -22,7 +22,7 @@ extension Forwarder {
         links.activate(link)
         switch signal {
         case .notice: RestartSignal.noticed.send(over: link)
-        case .hold: link.pointee.hold = LinkHold(end: now.advanced(by: RestartStage.longestPause))
+        case .hold: link.pointee.hold = LinkHold(end: now + Interval(RestartStage.longestPause))
         case .serving:
             // Any suspicion concerns the old process.
             links.mark(link.pointee.member.id, isSuspect: false, isHeard: true)

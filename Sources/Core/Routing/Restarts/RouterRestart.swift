@@ -14,14 +14,14 @@ public import Primitives
 /// The state of an event loop while its node restarts in place.
 public struct RouterRestart {
     /// The longest wait for another node's answer, after which that node has given up its requests.
-    private static let answerTimeout = Duration.nanoseconds(PendingRequest.timeoutNanoseconds)
+    private static let answerTimeout = PendingRequest.timeout
     /// The time after the last renewal by which the owners consider a read lease expired.
-    private static let readLeaseTimeout = Duration.nanoseconds(
-        ReadSessions.longestLease * 106 / 100)
+    private static let readLeaseTimeout =
+        Interval(nanoseconds: ReadSessions.longestLease) * 106 / 100
     /// The longest time that a successor waits for a link to open, once it has a routing table.
-    private static let linkTimeout = Duration.milliseconds(100)
+    private static let linkTimeout = Interval.milliseconds(100)
     /// The interval at which a stage or a held link is checked, so that it reconnects promptly.
-    private static let checkMilliseconds: Int64 = 3
+    private static let checkInterval = Interval.milliseconds(3)
 
     private var stage = RestartStage.serving
     /// True until the end of the current stage has been reported.
@@ -62,9 +62,9 @@ public struct RouterRestart {
         }
     }
 
-    /// Returns the longest time that the event loop may sleep, or nil if no node is restarting.
-    func waitMilliseconds(_ forwarder: borrowing Forwarder) -> Int64? {
-        isBusy || forwarder.outages.isHolding ? Self.checkMilliseconds : nil
+    /// Returns the time by which this node's restart, or another's, must be checked.
+    func nextDeadline(_ forwarder: borrowing Forwarder) -> Instant {
+        isBusy || forwarder.outages.isHolding ? forwarder.now + Self.checkInterval : .distantFuture
     }
 
     /// Handles a signal on a link that another node has opened.
@@ -95,13 +95,13 @@ public struct RouterRestart {
         guard stage != .arriving || forwarder.table != nil else { return }
         let (now, began) = (forwarder.now, began ?? forwarder.now)
         self.began = began
-        guard hasEnded(after: began.duration(to: now), host, &forwarder) else { return }
+        guard hasEnded(after: now - began, host, &forwarder) else { return }
         isBusy = false
         host.notify(.restartStageEnded(stage))
     }
 
     private mutating func hasEnded(
-        after time: Duration, _ host: any RouterHost, _ forwarder: inout Forwarder
+        after time: Interval, _ host: any RouterHost, _ forwarder: inout Forwarder
     ) -> Bool {
         switch stage {
         case .retiring:
@@ -146,7 +146,7 @@ public struct RouterRestart {
             // They fitted into the previous process's ledger, which had the same limit.
             _ = router.outages.deletes.owe(
                 delete.key, delete.isAdd ? .nothing : .any,
-                since: now.advanced(by: .nanoseconds(PendingRequest.timeoutNanoseconds)),
+                since: now + PendingRequest.timeout,
                 router.forwarder)
         }
     }

@@ -6,7 +6,7 @@ extension ClusterRouter {
     /// The interval between held replies, in nanoseconds.
     ///
     /// They are released one at a time, because a client may have many requests in flight.
-    private static let throttleNanoseconds: Int64 = 80_000
+    private static let throttleSpacing = Interval.microseconds(80)
 
     /// Returns true if a connection is paused for this reason.
     public func isPaused(_ connection: ConnectionNumber, for reason: WaitReason) -> Bool {
@@ -59,9 +59,9 @@ extension ClusterRouter {
     mutating func throttle(_ frame: [UInt8], of connection: ConnectionNumber) {
         let now = now.instant
         let last = forwarder.waits.held.last?.end ?? now
-        let least = now.advanced(by: WaitReason.handOff.timeout ?? .zero)
-        let most = now.advanced(by: WaitReason.throttle.timeout ?? .zero)
-        let turn = last.advanced(by: .nanoseconds(Self.throttleNanoseconds))
+        let least = now + (WaitReason.handOff.timeout ?? .zero)
+        let most = now + (WaitReason.throttle.timeout ?? .zero)
+        let turn = last + Self.throttleSpacing
         forwarder.hold(frame, for: connection, until: min(most, max(least, turn)))
     }
 

@@ -21,7 +21,7 @@ struct ParkedCommand: Sendable {
     /// The link that the request waits for, if it does not wait for an owner or a delete.
     var link: Int?
     /// The earliest time, and the lowest epoch of this node's table, for sending the request again.
-    var (due, epoch): (Instant, UInt64) = (Instant(nanoseconds: .min), 0)
+    var (due, epoch): (Instant, UInt64) = (Instant.distantPast, 0)
     /// The replies of a write that gets a soft answer if it finds no owner.
     var answer: SoftAnswer?
     /// True if the write is never sent, and waits only for the earlier commands on its key.
@@ -35,7 +35,7 @@ struct ParkedCommand: Sendable {
     /// Creates a command that waits until the reason's timeout has passed since it arrived.
     init(_ request: PendingRequest, _ text: [UInt8], for reason: WaitReason) {
         (self.reason, self.request, self.text) = (reason, request, text)
-        end = reason.timeout.map { request.beganAt.advanced(by: $0) } ?? request.deadline
+        end = reason.timeout.map { request.beganAt + $0 } ?? request.deadline
     }
 
     /// Decides that the write is not sent, and frees its value.
@@ -47,7 +47,7 @@ struct ParkedCommand: Sendable {
         // A soft answer must not be delayed by a table that does not arrive.
         return self.epoch <= epoch
             || answer != nil
-                && now.nanoseconds - request.beganAt.nanoseconds >= Outage.waitNanoseconds
+                && now - request.beganAt >= Outage.writeWait
     }
 }
 

@@ -5,6 +5,7 @@
 //     pause  a connection, whose next command stays unread     until `unpause`
 //     park   a command, which has a slot in its reply queue    until `wake`
 //     hold   the reply to a command that has run               until a time or an answer
+internal import Primitives
 internal import Storage
 
 /// The event that a paused connection, a parked command or a held reply waits for.
@@ -57,7 +58,7 @@ public enum WaitReason: UInt8, CaseIterable, Sendable {
     case flash
 
     /// The longest wait, or nil if what it waits for has a deadline of its own.
-    var timeout: Duration? {
+    var timeout: Interval? {
         switch self {
         case .replies, .reads, .order, .link, .window, .buffer, .copies: nil
         // A table arrives within a heartbeat or two, unless this node is cut off from the leader.
@@ -67,9 +68,9 @@ public enum WaitReason: UInt8, CaseIterable, Sendable {
         case .handOff: .milliseconds(5)
         // The command is then placed again; `ReturnWait` or `ExpectedBackups` limits the wait.
         case .arcs: .milliseconds(10)
-        case .opening: .nanoseconds(PendingRequest.timeoutNanoseconds)
-        case .restart, .owner, .delete: .nanoseconds(Outage.limitNanoseconds)
-        case .fill: .milliseconds(ClusterRouter.longestWaitMilliseconds)
+        case .opening: PendingRequest.timeout
+        case .restart, .owner, .delete: Outage.limit
+        case .fill: .milliseconds(Int64(ClusterRouter.longestWaitMilliseconds))
         // This must stay below the sender's timeout.
         case .throttle: .milliseconds(400)
         // A silent backup node is replaced in about half this time.

@@ -13,14 +13,12 @@ struct Waits {
         let end: Instant
     }
 
-    static let never = Instant(nanoseconds: .max)
-
     fileprivate(set) var paused: [Pause] = []
     var parked = ParkedCommands()
     /// The frames for other nodes, in the order of the times at which they are sent.
     fileprivate(set) var held: [(connection: ConnectionNumber, frame: [UInt8], end: Instant)] = []
     /// A time at or before the earliest deadline.
-    fileprivate(set) var nextEnd = Self.never
+    fileprivate(set) var nextEnd = Instant.distantFuture
 
     /// Forgets the pauses of a connection that has closed.
     mutating func forgetPauses(of connection: ConnectionNumber) {
@@ -60,7 +58,7 @@ extension Forwarder {
             return
         }
         pause(queue, for: reason)
-        let end = reason.timeout.map { now.advanced(by: $0) } ?? Waits.never
+        let end = reason.timeout.map { now + $0 } ?? .distantFuture
         waits.paused.append(
             Waits.Pause(connection: connection, reason: reason, subject: subject, end: end))
         waits.nextEnd = min(waits.nextEnd, end)
@@ -150,7 +148,7 @@ extension Forwarder {
             frame.withUnsafeBytes { replies.append($0, to: connection) }
         }
         waits.held.removeFirst(due.count)
-        var next = waits.held.first?.end ?? Waits.never
+        var next = waits.held.first?.end ?? .distantFuture
         for reason in WaitReason.allCases where reason != .delete {
             for late in waits.parked.take(reason, where: { $0.end <= now }) { expire(late) }
             for command in waits.parked[reason] { next = min(next, command.end) }

@@ -1,4 +1,5 @@
 // The interface between the shards and a node's flash file, which is either real or simulated.
+public import Primitives
 
 /// A node's log of evicted values.
 ///
@@ -22,7 +23,7 @@ public protocol FlashDevice: AnyObject, Sendable {
 /// A request for a value on flash.
 public struct FlashRead: Sendable {
     /// The time for which a reply waits for a value, well below the timeouts of peers and clients.
-    public static let timeout = Duration.milliseconds(500)
+    public static let timeout = Interval.milliseconds(500)
 
     /// The key of the value's item.
     public let key: [UInt8]

@@ -17,7 +17,7 @@ extension DataLoop {
             if !message.isPeriodic { ticks.hasWorked = true }
             switch message {
             case .adopt(let descriptor, let listener, let peer, let since):
-                let isLate = since.duration(to: shared.clock.now) >= StallWatch.timeout
+                let isLate = shared.clock.now - since >= StallWatch.timeout
                 let hasGivenUp = isLate && SocketProbe.hasHungUp(descriptor)
                 clients.adopt(descriptor, listener: listener, peer: peer, hasGivenUp: hasGivenUp)
             case .makeRoom: clients.makeRoom(&router)

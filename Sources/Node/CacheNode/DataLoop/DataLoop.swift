@@ -226,11 +226,10 @@ struct DataLoop: ~Copyable {
 
     /// Milliseconds until the loop's next timer is due.
     private var waitMilliseconds: Int32 {
-        let left = (sampling.subWindowEnd.nanoseconds &- now.instant.nanoseconds) / 1_000_000 &+ 1
-        let wait = min(restart.isActive ? 1 : TickSchedule.tickMilliseconds, max(0, left))
-        return Int32(
-            truncatingIfNeeded: router.isActive
-                ? router.waitMilliseconds(longest: wait) : wait)
+        var next = sampling.subWindowEnd
+        if router.isActive { next = min(next, router.nextDeadline) }
+        let longest = restart.isActive ? 1 : TickSchedule.tickMilliseconds
+        return Int32(truncatingIfNeeded: now.instant.milliseconds(until: next, longest: longest))
     }
 
     /// Waits for events while the node rests, and returns their number.
@@ -238,7 +237,9 @@ struct DataLoop: ~Copyable {
     private mutating func waitAtRest(_ events: UnsafeMutablePointer<epoll_event>) -> Int32 {
         var wait = max(0, ticks.restEnd.nanoseconds - now.instant.nanoseconds) / 1_000_000 + 1
         if !router.activeLinks.isEmpty { wait = min(wait, TickSchedule.tickMilliseconds) }
-        if router.isActive { wait = router.waitMilliseconds(longest: wait) }
+        if router.isActive {
+            wait = now.instant.milliseconds(until: router.nextDeadline, longest: wait)
+        }
         // The loop is not hung until it has overslept.
         counters.set(
             .lastTurn, to: UInt64(bitPattern: now.instant.nanoseconds + wait * 1_000_000))

@@ -122,7 +122,7 @@ struct Inheritance {
             record.keepConnectionsOfUnwantedPorts()
         }
         let (count, connections) = (shared.inboxes.count, record.connections)
-        let isLate = pause >= StallWatch.timeout
+        let isLate = Interval(pause) >= StallWatch.timeout
         shared.restart.inheritedReplies.open(record.replies.take(), shared.shards.pool)
         defer { shared.restart.inheritedReplies.release(shared.shards.pool) }
         for (loop, inbox) in shared.inboxes.enumerated() {

@@ -96,6 +96,6 @@ extension ClusterConfiguration {
 
     /// The longest time for which a stopping node delivers its owed deletes before it leaves.
     package var deliveringSeconds: Int {
-        min(drainSeconds, Int(OutageLedger.stopTimeout.components.seconds))
+        min(drainSeconds, Int(OutageLedger.stopTimeout.wholeSeconds))
     }
 }

@@ -14,7 +14,7 @@ struct QueuedFlashRead {
 
     /// Returns true if the read's reply has stopped waiting for it.
     func isLate(at now: Instant) -> Bool {
-        request.ticket != nil && askedAt.advanced(by: FlashRead.timeout) <= now
+        request.ticket != nil && askedAt + FlashRead.timeout <= now
     }
 }
 

@@ -14,7 +14,7 @@ package final class FlashThreads: FlashDevice {
         var begun: Instant?
 
         func isStalled(at now: Instant) -> Bool {
-            begun.map { $0.advanced(by: FlashRead.timeout) < now } ?? false
+            begun.map { $0 + FlashRead.timeout < now } ?? false
         }
     }
 

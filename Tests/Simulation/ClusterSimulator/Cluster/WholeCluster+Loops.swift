@@ -178,7 +178,9 @@ extension WholeCluster {
         if !loop.inbox.isEmpty || loop.nextTable != nil || loop.nextEpoch != nil {
             wake(loop.address, after: delays.within(1_000...50_000))
         }
-        let wait = loop.router.waitMilliseconds(longest: Self.tickMilliseconds) * 1_000_000
+        let deadline = loop.router.nextDeadline
+        let wait =
+            loop.clock.milliseconds(until: deadline, longest: Self.tickMilliseconds) * 1_000_000
         // Keep one timer per loop, or every turn would start its own chain of wakeups.
         guard loop.nextTimeout <= world.now || world.now + wait + 1_000_000 < loop.nextTimeout
         else {

@@ -17,7 +17,7 @@ extension WholeCluster {
     mutating func beginStop(of index: Int) throws(Finding) {
         guard let process = nodes[index].process, process.stop == nil else { return }
         process.memory.outages.beginStop()
-        process.stop = .delivering(until: clock(of: index).advanced(by: OutageLedger.stopTimeout))
+        process.stop = .delivering(until: clock(of: index) + OutageLedger.stopTimeout)
         try continueStop(of: index)
     }
 

@@ -222,7 +222,7 @@ extension WholeCluster {
     private mutating func readClients(of process: ClusterProcess) {
         (process.restart.isUnderWay, process.restart.holdsClients) = (false, false)
         restarts.lastPause = world.now - process.restart.pausedAt
-        let isLate = Duration.nanoseconds(restarts.lastPause) >= StallWatch.timeout
+        let isLate = Interval(nanoseconds: restarts.lastPause) >= StallWatch.timeout
         for loop in process.loops {
             for connection in loop.connections {
                 if isLate && !connection.isWanted { connection.hasGivenUp = true }
