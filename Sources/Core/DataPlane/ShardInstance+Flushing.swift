@@ -128,12 +128,11 @@ extension ShardInstance {
         // An item that was already invalid at the source must not become valid with a new version.
         guard version >= max(sink.minVersion(key, hash), store.minVersion) else { return nil }
         var adjusted = attributes
-        adjusted.clientCAS = attributes.cas
         guard version.writtenEpoch < min(sink.newestBound, epoch) else {
-            adjusted.version = mint()
+            adjusted.restamp(to: mint(), keepsCAS: true)
             return adjusted
         }
-        adjusted.version = version.renewed(in: epoch)
+        adjusted.restamp(to: version.restamped(in: epoch), keepsCAS: true)
         return store.isFlushed(key, adjusted.version) ? nil : adjusted
     }
 

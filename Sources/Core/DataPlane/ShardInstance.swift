@@ -138,7 +138,7 @@ public struct ShardInstance: ~Copyable {
     /// - Precondition: `epoch` is higher than the current epoch.
     public mutating func adopt(epoch: UInt64, counter: UInt64 = 0) {
         precondition(epoch > self.epoch, "new epoch \(epoch) must be higher than \(self.epoch)")
-        // Lower counters are those of renewed values.
+        // Lower counters are those of restamped values.
         (versions.epoch, versions.counter) = (epoch, max(counter, epoch))
     }
 

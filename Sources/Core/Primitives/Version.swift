@@ -7,7 +7,7 @@
 /// is never 0.
 ///
 /// A version also tells the age of its value (``writtenEpoch``). A shard's counter starts at its
-/// epoch, so lower counters are free: an old value that is renewed keeps its first epoch there.
+/// epoch, so lower counters are free: an old value that is restamped keeps its first epoch there.
 public struct Version: Comparable, Hashable, Sendable {
     /// The number of bits for the counter within one ownership epoch.
     public static let counterBits: UInt64 = 37
@@ -51,7 +51,7 @@ public struct Version: Comparable, Hashable, Sendable {
     public var writtenEpoch: UInt64 { min(epoch, value & (1 &<< Self.counterBits &- 1)) }
 
     /// Returns a version of the same age in a later epoch, below those of that epoch's writes.
-    public func renewed(in epoch: UInt64) -> Version {
+    public func restamped(in epoch: UInt64) -> Version {
         Version(epoch: epoch, counter: writtenEpoch)
     }
 

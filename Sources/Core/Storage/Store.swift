@@ -72,7 +72,7 @@ public struct Store: ~Copyable {
     /// True if memory has run out since the index last had nothing to give back.
     var isShortOfMemory = false
     /// The reference that a scan of all items keeps until it ends.
-    public internal(set) var scanHold = ScanHold()
+    var scanHold = ScanHold()
     var usedBytes = 0
     var counts = StoreStatistics()
     var chargedIndexBytes = 0

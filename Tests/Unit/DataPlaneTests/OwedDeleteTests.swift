@@ -61,12 +61,12 @@ import Testing
         harness.advance(seconds: 1)
         harness.shard.adopt(epoch: 5)
         store("other")
-        var scan = RestampScan()
+        var sweep = Sweep.restamping
         let floor = Version(epoch: 5, counter: 0)
-        while !scan.step(
-            in: &harness.shard, below: floor, at: harness.now.instant,
-            notBefore: { _, _ in .lowest })
-        {}
+        let now = harness.now.instant
+        while !sweep.isDone {
+            harness.shard.restamp(&sweep, below: floor, at: now) { _, _ in .lowest }
+        }
         #expect(harness.run("md old Y500\r\n") == "HD\r\n")
     }
 

@@ -27,7 +27,7 @@ import Testing
     ) -> ShardScan {
         ShardScan(
             found: names.map { (bytes($0), 100) }, met: names.count + ended, buckets: buckets,
-            next: buckets % allBuckets, allBuckets: allBuckets, allItems: items)
+            allBuckets: allBuckets, allItems: items)
     }
 
     private static func text(_ usage: CoherenceMessage.PrefixUsage) -> String {
@@ -62,7 +62,7 @@ import Testing
         sample.add(
             Self.look(["a", "b"], ended: 2, buckets: 2, of: 4, items: 8), limit: 9, at: Self.time(1)
         )
-        #expect(items() == 4 && sample.next == 2)
+        #expect(items() == 4)
         sample.add(Self.look(["c", "d"], buckets: 2, of: 4, items: 6), limit: 9, at: Self.time(1))
         #expect(items() == 4)
         // The samples now cover one bucket too many, so the first sample is dropped.

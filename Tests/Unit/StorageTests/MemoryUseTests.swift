@@ -89,13 +89,16 @@ struct MemoryUseTests {
     @Test("the index does not shrink during a scan, and does afterwards")
     func scanHoldsIndex() {
         let bed = tinyItems()
-        let buckets = bed.shards[0].store.scanEnd
-        withExtendedLifetime(bed.shards[0].store.scanHold) {
+        let buckets = bed.shards[0].store.bucketCount
+        var cursor = ShardCursor(bucketsPerStep: 1)
+        bed.shards[0].store.visit(&cursor, at: Instant(nanoseconds: 0)) { _ in true }
+        withExtendedLifetime(cursor) {
             for key in 100_000..<101_000 { bed.set(key, bytes: 10_000) }
         }
-        let held = bed.shards[0].store.scanEnd
+        let held = bed.shards[0].store.bucketCount
+        bed.shards[0].store.finish(&cursor)
         bed.maintain()
-        let after = bed.shards[0].store.scanEnd
+        let after = bed.shards[0].store.bucketCount
         #expect(held >= buckets && after < buckets / 4)
     }
 }

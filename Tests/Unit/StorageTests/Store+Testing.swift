@@ -34,16 +34,21 @@ extension Store {
     }
 
     /// Keys met by a scan over all buckets, ended items left out.
-    func scannedBytes(at now: Instant) -> (items: Int, bytes: Int) {
+    mutating func scannedBytes(at now: Instant) -> (items: Int, bytes: Int) {
         var items = 0
         var bytes = 0
-        for bucket in 0..<scanEnd {
-            scan(bucket: bucket, at: now) { item in
-                items += 1
-                bytes += item.layout.bytes
-            }
+        var cursor = ShardCursor(bucketsPerStep: .max)
+        visit(&cursor, at: now) { item in
+            items += 1
+            bytes += item.layout.bytes
+            return true
         }
         return (items, bytes)
+    }
+
+    /// Takes a scan to its end.
+    mutating func finish(_ cursor: inout ShardCursor) {
+        while !cursor.isFinished { visit(&cursor, at: Instant(nanoseconds: 0)) { _ in true } }
     }
 
     /// Records an issue for everything that does not add up: index, segments, queues, counters.

@@ -9,7 +9,7 @@ enum TypeSizes {
         "CacheNode.NodeShared": 35,
         "ControlPlane.ControlPlaneInstance": 49,
         "ControlPlane.ControlPlaneSettings": 30,
-        "DataPlane.HandOffSource": 24,
+        "DataPlane.HandOffSource": 23,
         "DataPlane.ShardCounters": 21,
         "DataPlane.ShardInstance": 22,
         "LoadGenerator.LoadSettings": 27,

@@ -6,21 +6,21 @@ import Storage
 /// A shard's scan for its backup: first for all items, and later again for those that are read.
 struct BackupScan {
     /// The place from which a scan continues.
-    struct Position: Equatable {
-        var bucket = 0
+    struct Position {
+        var cursor = ShardCursor(bucketsPerStep: 96)
         /// True if the scan looks only for items that have been read.
         let isRefresh: Bool
     }
 
-    private static let bucketsPerStep = 96
     /// The size above which an item is sent after its bucket, so that messages stay small.
     private static let largeBytes = 8 << 10
 
-    /// The next bucket; nil if no scan is under way.
+    /// The next position; nil if no scan is under way.
     private var position: Position?
     /// The large items that are still to be sent, and the position at which they were found.
     private var large: (keys: [[UInt8]], foundAt: Position)?
-    private var hold: ScanHold?
+    /// True from a scan's first step until all its messages are confirmed.
+    private var isUnconfirmed = false
     /// The plan under which all items have been confirmed, if the backup has continued since.
     private(set) var completed: BackupPlan?
     private var wantsRefresh = false
@@ -35,7 +35,7 @@ struct BackupScan {
 
     /// Asks for another scan of the items that are read, after the one that is under way.
     mutating func refresh() {
-        if hold == nil && start == nil {
+        if !isUnconfirmed && start == nil {
             rewind(to: Position(isRefresh: true))
         } else {
             wantsRefresh = true
@@ -44,8 +44,9 @@ struct BackupScan {
 
     /// Ends the scan if it has nothing left to send; call this once its messages are confirmed.
     mutating func finish(_ plan: BackupPlan) {
-        guard start == nil, hold != nil else { return }
-        (hold, completed) = (nil, plan)
+        guard start == nil, isUnconfirmed else { return }
+        isUnconfirmed = false
+        completed = plan
         if wantsRefresh { rewind(to: Position(isRefresh: true)) }
         wantsRefresh = false
     }
@@ -64,31 +65,30 @@ struct BackupScan {
         -> [(item: Item, hash: KeyHash, bound: Version)]
     {
         guard let from = position else { return [] }
-        hold = store.scanHold
-        let last = min(store.scanEnd, from.bucket + Self.bucketsPerStep)
+        isUnconfirmed = true
         let known = from.isRefresh ? nil : completed
-        var (next, room, keys) = (from.bucket, room, [[UInt8]]())
+        var next = from
+        var room = room
+        var keys: [[UInt8]] = []
         var found: [(item: Item, hash: KeyHash, bound: Version)] = []
-        while next < last && room > 0 {
-            store.prefetch(bucket: next + 4)
-            store.visit(bucket: next, frequency: from.isRefresh ? 1 : 0, at: now) { item in
-                let key = item.keyBytes
-                guard plan.table.isChosen(key.bytes), case let hash = KeyHash(of: key.bytes),
-                    let bound = plan.bound(ofOwn: key.bytes, hash),
-                    known?.bound(ofOwn: key.bytes, hash) != bound,
-                    item.attributes.version >= plan.table.minVersion(of: key.bytes, hash)
-                else { return }
-                guard !item.isOnFlash, item.valueBytes.count <= Self.largeBytes else {
-                    return keys.append(Array(key))
-                }
-                found.append((item, hash, bound))
-                // The backup node's clients wait while it stores a message, so count each item too.
-                room -= key.count + item.valueBytes.count + 400
+        store.visit(&next.cursor, frequency: from.isRefresh ? 1 : 0, at: now) { item in
+            let key = item.keyBytes
+            guard plan.table.isChosen(key.bytes), case let hash = KeyHash(of: key.bytes),
+                let bound = plan.bound(ofOwn: key.bytes, hash),
+                known?.bound(ofOwn: key.bytes, hash) != bound,
+                item.attributes.version >= plan.table.minVersion(of: key.bytes, hash)
+            else { return true }
+            if item.isOnFlash || item.valueBytes.count > Self.largeBytes {
+                keys.append(Array(key))
+                return true
             }
-            next += 1
+            found.append((item, hash, bound))
+            // The backup node's clients wait while it stores a message, so count each item too.
+            room -= key.count + item.valueBytes.count + 400
+            return room > 0
         }
         large = keys.isEmpty ? nil : (keys, from)
-        position = next < store.scanEnd ? Position(bucket: next, isRefresh: from.isRefresh) : nil
+        position = next.cursor.isFinished ? nil : next
         return found
     }
 }

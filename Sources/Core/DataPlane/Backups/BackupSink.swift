@@ -10,20 +10,20 @@ struct BackupSink {
         let number: Int
     }
 
-    private static let bucketsPerStep = 96
-
     /// The plan of the newest table that any event loop has installed.
     private(set) var plan: BackupPlan?
     /// The latest attempt of each stream.
     private var attempts: [Stream: UInt32] = [:]
-    /// The scan that frees the items of earlier backups, and the lists that chose them.
-    private var sweep: (bucket: Int, hold: ScanHold?, lists: [BackupList])?
+    /// The sweep that frees the items of earlier backups.
+    private var sweep = Sweep()
+    /// The lists that chose those items; empty if there are none to free.
+    private var formerLists: [BackupList] = []
 
     /// True if the shard has items of earlier backups to free, and may do so now.
     ///
     /// A node that was removed waits, because it may get its own items back.
     var isSweeping: Bool {
-        guard sweep != nil, let table = plan?.table, plan?.isListed == true,
+        guard !formerLists.isEmpty, let table = plan?.table, plan?.isListed == true,
             let own = table.ownIndex
         else { return false }
         return !table.topology.previousOwners.contains { $0.id == table.topology.members[own].id }
@@ -39,7 +39,8 @@ struct BackupSink {
             former.incoming.contains { $0.owner == stream.owner && newer.incoming.contains($0) }
         }
         let list = former.table.topology.ring.backups
-        sweep = (0, nil, (sweep?.lists.filter { $0 != list }.suffix(3) ?? []) + [list])
+        sweep = Sweep()
+        formerLists = formerLists.filter { $0 != list }.suffix(3) + [list]
         return true
     }
 
@@ -55,22 +56,18 @@ struct BackupSink {
 
     /// Frees the next few items that this node neither owns nor backs up any more.
     mutating func stepSweep(_ store: inout Store, at now: Instant) {
-        guard isSweeping, let plan, let (bucket, _, lists) = sweep else { return }
-        let last = min(store.scanEnd, bucket + Self.bucketsPerStep)
-        var leaving: [Item] = []
-        let next = store.visit(buckets: min(bucket, last)..<last, at: now) { item in
+        guard isSweeping, let plan else { return }
+        sweep.step(&store, at: now) { [formerLists] item in
             let key = item.keyBytes
-            guard lists.contains(where: { $0.contains(key.bytes) }) else { return true }
+            guard formerLists.contains(where: { $0.contains(key.bytes) }) else { return .keep }
             let hash = KeyHash(of: key.bytes)
             let isNeeded =
                 plan.table.isOwn(plan.table.route(key.bytes, hash))
                 || plan.keeps(item.attributes.version, key.bytes, hash)
                 || plan.table.isMoving(key.bytes, hash)
-            if !isNeeded { leaving.append(item) }
-            return true
+            return isNeeded ? .keep : .remove
         }
-        store.remove(all: leaving)
-        sweep = next < store.scanEnd ? (next, store.scanHold, lists) : nil
+        if sweep.isDone { formerLists = [] }
     }
 }
 

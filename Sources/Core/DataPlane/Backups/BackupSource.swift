@@ -266,8 +266,7 @@ private struct BackupWriter {
             attributes.state.contains(.won)
             ? fills.handOff(hash, token: attributes.cas, at: now) : nil
         if attributes.version < bound {
-            attributes.clientCAS = attributes.cas
-            attributes.version = attributes.version.renewed(in: bound.epoch)
+            attributes.restamp(to: attributes.version.restamped(in: bound.epoch), keepsCAS: true)
         }
         elements.append(
             item, attributes, lease: lease, isInUse: cause != .scan, at: now, to: &writer)

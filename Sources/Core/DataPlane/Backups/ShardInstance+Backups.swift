@@ -73,7 +73,7 @@ extension ShardInstance {
             return true
         }
         if !keepsVersion(attributes.version, of: key) {
-            (attributes.clientCAS, attributes.version) = (attributes.cas, mint())
+            attributes.restamp(to: mint(), keepsCAS: true)
         }
         receive(element, attributes, key, hash, bytes.extracting(element.value), at: now)
         return true

@@ -219,8 +219,8 @@ extension ShardInstance {
         var attributes = ItemAttributes(version: item.version)
         attributes.clientCAS = item.clientCAS
         guard store.isFlushed(key, item.version) else { return attributes }
-        attributes.clientCAS = attributes.cas
-        attributes.version.value |= 1 << Version.counterBits - 1
+        let highest = Version(value: item.version.value | (1 << Version.counterBits - 1))
+        attributes.restamp(to: highest, keepsCAS: true)
         return store.isFlushed(key, attributes.version) ? nil : attributes
     }
 

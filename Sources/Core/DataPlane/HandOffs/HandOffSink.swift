@@ -61,21 +61,16 @@ struct HandOffSink {
     }
 }
 
-/// An incremental scan that removes a shard's items in a set of arcs.
+/// The removal of a shard's items in a set of arcs.
 struct Purge {
-    /// The number of buckets scanned per step.
-    private static let bucketsPerStep = 96
-
     let arcs: ArcSet
     /// If set, only items with a lower version are removed.
     private let bound: Version?
     /// The items that survive the purge, with their new versions.
     private let kept: KeptItems?
-    private var bucket = 0
-    private var hold: ScanHold?
-    private(set) var isDone = false
-    /// The number of items removed and the number kept.
-    private(set) var (count, keptCount) = (0, 0)
+    private var sweep = Sweep()
+    /// The number of items kept.
+    private(set) var keptCount = 0
 
     init(_ arcs: ArcSet, below bound: Version? = nil, keeping kept: KeptItems? = nil) {
         self.arcs = arcs
@@ -83,54 +78,22 @@ struct Purge {
         self.kept = kept
     }
 
+    var isDone: Bool { sweep.isDone }
+
     /// The highest epoch among the new versions of the items that survive the purge.
     var keptEpoch: UInt64 { kept?.latestEpoch ?? 0 }
 
-    /// Scans the next batch of buckets, and leaves the items that are backups under `plan`.
+    /// Purges the next items, and leaves those that are backups under `plan`.
     mutating func step(_ store: inout Store, sparing plan: BackupPlan? = nil, at now: Instant) {
-        guard !isDone else { return }
-        let last = min(store.scanEnd, bucket + Self.bucketsPerStep)
-        var leaving: [Item] = []
-        var staying: [(key: [UInt8], version: Version)] = []
-        let (arcs, bound, kept) = (arcs, bound, kept)
-        bucket = store.visit(buckets: min(bucket, last)..<last, at: now) { item in
+        let count = sweep.step(&store, at: now) { [arcs, bound, kept] item in
             let key = item.keyBytes
             let hash = KeyHash(of: key.bytes)
-            guard arcs.contains(key.bytes, hash) else { return true }
-            if let bound, item.attributes.version >= bound { return true }
-            if plan?.keeps(item.attributes.version, key.bytes, hash) == true { return true }
-            if let version = kept?.version(of: item, key.bytes, hash) {
-                staying.append((Array(key), version))
-            } else {
-                leaving.append(item)
-            }
-            return true
+            guard arcs.contains(key.bytes, hash) else { return .keep }
+            if let bound, item.attributes.version >= bound { return .keep }
+            if plan?.keeps(item.attributes.version, key.bytes, hash) == true { return .keep }
+            guard let version = kept?.version(of: item, key.bytes, hash) else { return .remove }
+            return .restamp(version, keepsCAS: false)
         }
-        store.remove(all: leaving)
-        count += leaving.count
-        for (key, version) in staying { keep(key, version, &store, at: now) }
-        isDone = bucket >= store.scanEnd
-        hold = isDone ? nil : store.scanHold
-    }
-
-    /// Gives a kept item a new version, which makes it valid again.
-    private mutating func keep(
-        _ key: [UInt8], _ version: Version, _ store: inout Store, at now: Instant
-    ) {
-        let hash = KeyHash(of: key.span.bytes)
-        guard let item = store.find(key.span.bytes, hash: hash, at: now, notBefore: .lowest) else {
-            return
-        }
-        var attributes = item.attributes
-        attributes.version = version
-        do {
-            _ = try store.setAttributes(
-                item, key.span.bytes, hash: hash, to: attributes, at: now)
-            keptCount += 1
-        } catch {
-            if let item = store.find(key.span.bytes, hash: hash, at: now, notBefore: .lowest) {
-                store.remove(item)
-            }
-        }
+        keptCount += count
     }
 }

@@ -22,14 +22,14 @@ public struct HandOffSource: Sendable {
     /// This limits the number of elements in a message, because the target's clients must wait
     /// while it is applied (about 0.2 ms for 100 small items).
     private static let elementBytes = 400
-    /// The number of buckets scanned per call while the shard is locked, about 500 items.
-    private static let bucketsPerStep = 96
+    /// The start of the scan, each step of which locks the shard for about 500 items.
+    private static let scanStart = ShardCursor(bucketsPerStep: 96)
     /// The minimum read frequency and the maximum number of the hot items, which are sent first.
     private static let (hotFrequency, hotLimit) = (6, 1 << 16)
-    /// The number of buckets scanned per call when looking for hot items.
+    /// The start of the scan for hot items.
     ///
-    /// It can be large because this scan reads little besides the index.
-    private static let hotBucketsPerStep = 512
+    /// Its steps can be large because it reads little besides the index.
+    private static let hotScanStart = ShardCursor(bucketsPerStep: 512)
     /// The size above which the scan skips an item, so that it can be sent individually later.
     private static let largeBytes = 8 << 10
     /// The number of skipped items at which the scan waits until some of them are sent.
@@ -54,7 +54,7 @@ public struct HandOffSource: Sendable {
         var number: UInt64
         var bytes: Int
         /// The scan position before this message, or nil if the scan had finished.
-        var bucket: Int?
+        var cursor: ShardCursor?
         /// True if the position belongs to the scan for hot items.
         var isHot: Bool
         var keys: [[UInt8]] = []
@@ -68,10 +68,8 @@ public struct HandOffSource: Sendable {
     private let stream: Int
     private let streamCount: Int
     private var phase = Phase.opening
-    /// The next bucket to scan, or nil if the scan has finished.
-    private var bucket: Int? = 0
-    /// Kept after the scan too, because a broken link takes the scan back to an earlier bucket.
-    private var hold: ScanHold?
+    /// The scan's position, or nil if it has finished.
+    private var cursor: ShardCursor? = Self.hotScanStart
     /// True during the scan for hot items; `hot` holds the hashes of the hot items sent so far.
     private var isHotScan = true
     private var hot: Set<UInt64> = []
@@ -121,7 +119,7 @@ public struct HandOffSource: Sendable {
     }
 
     /// True if only the keys that changed during the hand-off remain to be sent.
-    private var isScanned: Bool { bucket == nil && backlog.large.isEmpty }
+    private var isScanned: Bool { cursor == nil && backlog.large.isEmpty }
 
     /// True while keys change faster than they are sent.
     public var isFallingBehind: Bool { backlog.isFallingBehind }
@@ -138,7 +136,7 @@ public struct HandOffSource: Sendable {
     mutating func recordChange(_ key: RawSpan) {
         assert(!isFinishing, "a key changed after this node had stopped serving it")
         backlog.changed.insert(key.withUnsafeBytes { Array($0) })
-        backlog.updateThrottling(isScanning: bucket != nil)
+        backlog.updateThrottling(isScanning: cursor != nil)
     }
 
     /// Records that this node has stopped serving the arcs, so the backlog can no longer grow.
@@ -156,8 +154,8 @@ public struct HandOffSource: Sendable {
         number = 0
         sentFences = 0
         backlog.restart()
-        if let earliest = sent.first(where: { $0.bucket != nil }) {
-            bucket = earliest.isHot ? 0 : earliest.bucket
+        if let earliest = sent.first(where: { $0.cursor != nil }) {
+            cursor = earliest.isHot ? Self.hotScanStart : earliest.cursor
             isHotScan = earliest.isHot
             if isHotScan { hot.removeAll() }
         }
@@ -211,7 +209,7 @@ public struct HandOffSource: Sendable {
             return silence >= patience ? appendKeepalive(knownFlush, at: now, &writer) : .idle
         }
         let start = writer.count
-        var message = Sent(number: number + 1, bytes: 0, bucket: bucket, isHot: isHotScan)
+        var message = Sent(number: number + 1, bytes: 0, cursor: cursor, isHot: isHotScan)
         number += 1
         var header = header(.elements)
         header.knownFlush = knownFlush
@@ -221,15 +219,15 @@ public struct HandOffSource: Sendable {
         // Changed keys wait until the scan finishes, so that a frequently changed key is sent once.
         // Each large item fills a message, so large items and changed keys take turns going first.
         let isLargeFirst = number & 1 == 0
-        let sendsLarge = bucket == nil || backlog.large.count >= Self.largeLimit
+        let sendsLarge = cursor == nil || backlog.large.count >= Self.largeLimit
         if sendsLarge && isLargeFirst {
             writeLarge(&store, &fills, at: now, until: end, &writer, &message)
         }
-        if bucket == nil || isFallingBehind
+        if cursor == nil || isFallingBehind
             || backlog.changed.count > HandOffBacklog.sendDuringScanLimit
         {
             writeChanges(&store, &fills, at: now, until: end, &writer, &message)
-            bucket == nil
+            cursor == nil
                 ? backlog.updateThrottling(at: now) : backlog.updateThrottling(isScanning: true)
         }
         if sendsLarge && !isLargeFirst {
@@ -358,39 +356,33 @@ public struct HandOffSource: Sendable {
         _ store: inout Store, _ fills: inout FillLeases, at now: Instant, until end: Int,
         _ writer: inout ByteWriter
     ) {
-        hold = store.scanHold
-        var next = bucket ?? 0
-        let last = min(store.scanEnd, next + Self.hotBucketsPerStep)
-        while next < last && hasRoom(after: writer.count, until: end) && hot.count < Self.hotLimit {
-            store.visit(bucket: next, frequency: Self.hotFrequency, at: now) { item in
-                let key = item.keyBytes
-                let hash = KeyHash(of: key.bytes)
-                guard !item.isOnFlash, item.valueBytes.count <= Self.largeBytes,
-                    arcs.contains(key.bytes, hash),
-                    backlog.changed.isEmpty || !backlog.changed.contains(Array(key)),
-                    hot.insert(hash.value).inserted
-                else { return }
-                write(item, hash, &fills, at: now, &writer)
-            }
-            next += 1
+        guard var next = cursor else { return }
+        store.visit(&next, frequency: Self.hotFrequency, at: now) { item in
+            let key = item.keyBytes
+            let hash = KeyHash(of: key.bytes)
+            guard !item.isOnFlash, item.valueBytes.count <= Self.largeBytes,
+                arcs.contains(key.bytes, hash),
+                backlog.changed.isEmpty || !backlog.changed.contains(Array(key)),
+                hot.insert(hash.value).inserted
+            else { return true }
+            write(item, hash, &fills, at: now, &writer)
+            return hasRoom(after: writer.count, until: end) && hot.count < Self.hotLimit
         }
-        isHotScan = next < store.scanEnd && hot.count < Self.hotLimit
-        bucket = isHotScan ? next : 0
+        isHotScan = !next.isFinished && hot.count < Self.hotLimit
+        cursor = isHotScan ? next : Self.scanStart
     }
 
     private mutating func scan(
         _ store: inout Store, _ fills: inout FillLeases, at now: Instant, until end: Int,
         _ writer: inout ByteWriter
     ) {
-        guard let first = bucket else { return }
-        hold = store.scanHold
-        let last = min(store.scanEnd, first + Self.bucketsPerStep)
+        guard var next = cursor else { return }
         // Find the items first and copy them afterwards, so that their cache misses overlap.
         var found: [(item: Item, hash: KeyHash)] = []
         found.reserveCapacity(Self.messageBytes / Self.elementBytes)
         var room = end - writer.count - elements.count * Self.elementBytes
         let (arcs, hot, changed) = (arcs, hot, backlog.changed)
-        let next = store.visit(buckets: min(first, last)..<last, at: now) { item in
+        store.visit(&next, at: now) { item in
             let key = item.keyBytes
             let hash = KeyHash(of: key.bytes)
             guard arcs.contains(key.bytes, hash), hot.isEmpty || !hot.contains(hash.value),
@@ -406,7 +398,7 @@ public struct HandOffSource: Sendable {
             return room > 0
         }
         for (item, hash) in found { write(item, hash, &fills, at: now, &writer) }
-        bucket = next < store.scanEnd ? next : nil
+        cursor = next.isFinished ? nil : next
     }
 
     private mutating func write(

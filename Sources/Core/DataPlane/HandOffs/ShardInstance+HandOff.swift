@@ -280,6 +280,42 @@ extension ShardInstance {
         if cleanings[0].isDone { cleanings.removeFirst() }
         return true
     }
+
+    // MARK: Restamping
+
+    /// Gives the next valid items below a version a new one, so that they outlive the merging of
+    /// arc records at the beginning and the end of a crossing.
+    ///
+    /// An item's CAS rises once, as after a write. No invalid item becomes valid: only what may be
+    /// served now is restamped, and a later flush or change of owner invalidates the new version too.
+    ///
+    /// - Parameters:
+    ///   - sweep: The position in this shard, which must issue versions at or above `floor`.
+    ///   - floor: The lowest version that needs no restamping.
+    ///   - now: The current time.
+    ///   - notBefore: Returns a key's lowest valid version, or nil if this node may not serve it.
+    public mutating func restamp(
+        _ sweep: inout Sweep, below floor: Version, at now: Instant,
+        notBefore: (RawSpan, KeyHash) -> Version?
+    ) {
+        let epoch = epoch
+        let count = sweep.step(&store, at: now) { item in
+            let key = item.keyBytes
+            let attributes = item.attributes
+            guard attributes.version < floor, case let hash = KeyHash(of: key.bytes),
+                let bound = notBefore(key.bytes, hash), attributes.version >= bound
+            else { return .keep }
+            // Copies and backups show the old CAS, and a fill lease has it as its token.
+            let keepsCAS =
+                attributes.state.isLeased || rounds.isKept(hash)
+                || backups.source.covers(key.bytes, hash)
+            return .restamp(attributes.version.restamped(in: epoch), keepsCAS: keepsCAS)
+        }
+        guard count > 0 else { return }
+        // An owed delete must not conclude from the counter that the epoch has no value yet.
+        versions.counter += UInt64(count)
+        versions.times.removeAll()
+    }
 }
 
 extension HandOffSource {

@@ -23,7 +23,7 @@ public struct KeptItems: Sendable {
             attributes.version >= group.minVersion && attributes.version < group.bound
                 && group.arcs.contains(key, hash)
         }
-        return group.map { attributes.version.renewed(in: $0.bound.epoch) }
+        return group.map { attributes.version.restamped(in: $0.bound.epoch) }
     }
 }
 

@@ -21,14 +21,14 @@ struct LoopRestamping {
     }
 
     private var job: Job?
-    /// The scan of the loop's first shard that is not restamped yet.
-    private var scan = RestampScan()
+    /// The sweep of the loop's first shard that is not restamped yet.
+    private var sweep = Sweep.restamping
 
     var isActive: Bool { job != nil }
 
     /// Starts, continues or stops the restamping, as a new routing table requires.
     mutating func install(_ own: OwnHandOffs) {
-        if own.restamping != job?.restamping { scan = RestampScan() }
+        if own.restamping != job?.restamping { sweep = .restamping }
         job = own.restamping.map { Job($0, own.table) }
     }
 
@@ -62,11 +62,14 @@ struct LoopRestamping {
         // Versions of an earlier epoch would be too low, and items that are still loading would be
         // passed over.
         guard shard.epoch >= restamping.epoch, !shard.store.isReopening else { return false }
-        let isDone = scan.step(in: &shard, below: restamping.floor, at: now) { key, hash in
+        shard.restamp(&sweep, below: restamping.floor, at: now) { key, hash in
             guard case .serve(let notBefore) = gate.verdict(key, hash) else { return nil }
             return notBefore
         }
-        if isDone { (shard.restampedEpoch, scan) = (restamping.epoch, RestampScan()) }
+        if sweep.isDone {
+            shard.restampedEpoch = restamping.epoch
+            sweep = .restamping
+        }
         return true
     }
 }

@@ -88,9 +88,9 @@ extension Index {
 
 /// Keeps a store's index from shrinking, which would hide items from a scan that is in progress.
 ///
-/// A scan holds it (``Store/scanHold``) from its first bucket to its last. Releasing the last
+/// A ``ShardCursor`` holds it from its first bucket to its last. Releasing the last
 /// reference ends the hold, so an abandoned scan needs no cleanup.
-public final class ScanHold: Sendable {}
+final class ScanHold: Sendable {}
 
 extension Index {
     /// The number of buckets (64 KiB) below which shrinking would gain too little.

@@ -1,4 +1,5 @@
 // Cheap, short-lived handles to stored items.
+internal import CIntrinsics
 internal import Primitives
 
 /// A live item of a ``Store``.
@@ -10,6 +11,30 @@ public struct Item {
     let layout: ItemLayout
     /// The index entry that points to the item.
     let word: UnsafeMutablePointer<UInt64>
+}
+
+extension Item {
+    /// Prefetches the start of the value, which is about to be copied.
+    public func prefetchValue() {
+        for offset in stride(from: 0, to: min(layout.valueCount, 512), by: 64) {
+            kiln_prefetch(layout.valueStart + offset)
+        }
+    }
+
+    /// The key's bytes; valid as long as the item.
+    public var keyBytes: UnsafeRawBufferPointer { layout.key }
+
+    /// The bytes of a value that is not on flash; valid as long as the item.
+    public var valueBytes: UnsafeRawBufferPointer {
+        precondition(!layout.isReference, "the value is on flash")
+        return UnsafeRawBufferPointer(start: layout.valueStart, count: layout.valueCount)
+    }
+
+    /// True if a client has read the item since it was stored.
+    public var wasRead: Bool { layout.wasFetched }
+
+    /// Everything set on the item besides its value.
+    public var attributes: ItemAttributes { layout.attributes }
 }
 
 /// Keeps a segment's bytes in place until it is passed to ``Store/unpin(_:)``.

@@ -47,4 +47,12 @@ public struct ItemAttributes: Equatable, Sendable {
     /// The CAS unique that clients see and compare.
     @inlinable
     public var cas: UInt64 { clientCAS != 0 ? clientCAS : version.value }
+
+    /// Gives an old value a new version.
+    ///
+    /// Unless `keepsCAS` is true, clients see the new version as the CAS unique, as after a write.
+    public mutating func restamp(to version: Version, keepsCAS: Bool) {
+        if keepsCAS { clientCAS = cas }
+        self.version = version
+    }
 }

@@ -28,7 +28,7 @@ struct IndexGrowth {
     func mark(of shard: borrowing ShardInstance, _ clock: NodeClock) -> Mark {
         guard shard.store.nextInsertGrowsIndex else { return Mark() }
         return Mark(
-            buckets: shard.store.scanEnd, roomCount: shard.store.roomCount,
+            buckets: shard.store.bucketCount, roomCount: shard.store.roomCount,
             start: turnsLeft > 0 ? clock.threadNanoseconds : 0)
     }
 
@@ -41,7 +41,7 @@ struct IndexGrowth {
         _ shard: borrowing ShardInstance, since mark: Mark, _ clock: NodeClock,
         _ counters: LoopCounters
     ) {
-        guard shard.store.scanEnd != mark.buckets else { return }
+        guard shard.store.bucketCount != mark.buckets else { return }
         turnsLeft = Self.timedTurns
         guard mark.start != 0 && mark.roomCount == shard.store.roomCount else { return }
         let elapsed = UInt64(max(0, clock.threadNanoseconds - mark.start))

@@ -93,9 +93,9 @@ struct LoopSampling: ~Copyable {
         usage.turn = shard + loops < shards.count ? usage.turn + 1 : 0
         // Small nodes may have fewer shards than loops.
         guard shared.hotKeys.isOn, shard < shards.count else { return }
-        let bucket = shared.usage.nextBucket(of: shard)
+        let cursor = shared.usage.cursor(of: shard)
         let (look, evicted) = shards.withShard(shard) { instance in
-            let look = ShardScan(at: instance.store, from: bucket, now: now)
+            let look = ShardScan(at: &instance.store, from: cursor, now: now)
             return (look, instance.store.evictedKeys.take())
         }
         shared.usage.add(look, of: shard, at: usage.advanceScanTime())

@@ -10,7 +10,7 @@ internal import Storage
 /// The census samples every nth index bucket, so its cost is independent of the item count. The
 /// sample is unbiased because a key's bucket is unrelated to its sort order.
 struct RangeCensus {
-    /// The items and buckets scanned per shard lock acquisition, about 50 microseconds of work.
+    /// The most items, and buckets, scanned per shard lock acquisition; about 50 microseconds.
     private static let stepLimit = 256
     /// The number of lock acquisitions before the census yields to other work.
     private static let holdLimit = 4
@@ -22,7 +22,8 @@ struct RangeCensus {
     private(set) var tallies: LoopTallies
     private var shard: Int
     private let step: Int
-    private var bucket = 0
+    /// The position in the current shard; nil before its first step.
+    private var cursor: ShardCursor?
     private var stride = 1
     private var found: [Item] = []
 
@@ -40,19 +41,17 @@ struct RangeCensus {
         for _ in 0..<Self.holdLimit where shard < shards.count {
             let limit = max(1, Self.bucketLimit * step / shards.count)
             shards.withShard(shard) { instance in
-                let end = instance.store.scanEnd
-                if bucket == 0 { stride = max(1, end / limit) }
-                var looked = 0
-                while bucket < end && looked < Self.stepLimit {
-                    found.removeAll(keepingCapacity: true)
-                    instance.store.scan(bucket: bucket, at: now) { found.append($0) }
-                    for item in found { count(item, &instance.store, table) }
-                    looked += 1 + found.count
-                    bucket += stride
+                if cursor == nil { stride = max(1, instance.store.bucketCount / limit) }
+                var next =
+                    cursor ?? ShardCursor(samplingEvery: stride, bucketsPerStep: Self.stepLimit)
+                found.removeAll(keepingCapacity: true)
+                instance.store.visit(&next, at: now) { item in
+                    found.append(item)
+                    return found.count < Self.stepLimit
                 }
-                guard bucket >= end else { return }
-                bucket = 0
-                shard += step
+                for item in found { count(item, &instance.store, table) }
+                cursor = next.isFinished ? nil : next
+                if next.isFinished { shard += step }
             }
         }
         return shard >= shards.count

@@ -9,15 +9,14 @@ internal import Storage
 /// An item that exists throughout the scan is visited at least once, and may be visited twice if
 /// its shard's index grows.
 struct ItemScan {
-    /// The items and buckets scanned per shard lock acquisition, at most about 50 microseconds.
+    /// The most items, and buckets, scanned per shard lock acquisition; about 50 microseconds.
     private static let stepLimit = 256
     /// The number of lock acquisitions before the scan yields to other connections.
     private static let holdLimit = 32
 
     private var shard = 0
-    private var bucket = 0
-    private var hold: ScanHold?
-    /// A reusable buffer for the items of one bucket.
+    private var cursor = ShardCursor(bucketsPerStep: Self.stepLimit)
+    /// A reusable buffer for the items of one step.
     private var found: [Item] = []
 
     /// Calls `body` for each item until the scan ends, `isFull` returns true or the scan must
@@ -40,21 +39,16 @@ struct ItemScan {
         _ shards: ShardAccess, at now: ClockReading, _ body: (inout ShardInstance, Item) -> Void
     ) {
         shards.withShard(shard) { instance in
-            hold = instance.store.scanHold
-            let end = instance.store.scanEnd
-            var looked = 0
-            while bucket < end && looked < Self.stepLimit {
-                looked += 1
-                found.removeAll(keepingCapacity: true)
-                instance.store.scan(bucket: bucket, at: now.instant) { found.append($0) }
-                for item in found { body(&instance, item) }
-                looked += found.count
-                bucket += 1
+            found.removeAll(keepingCapacity: true)
+            instance.store.visit(&cursor, at: now.instant) { item in
+                found.append(item)
+                return found.count < Self.stepLimit
             }
-            guard bucket >= end else { return }
-            (bucket, hold) = (0, nil)
-            shard += 1
+            for item in found { body(&instance, item) }
         }
+        guard cursor.isFinished else { return }
+        cursor = ShardCursor(bucketsPerStep: Self.stepLimit)
+        shard += 1
     }
 }
 

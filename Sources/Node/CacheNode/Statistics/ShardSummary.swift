@@ -35,7 +35,7 @@ struct ShardSummary: Sendable {
         counters = shard.counters
         store = shard.store.statistics
         eventsDropped = shard.events.dropped
-        indexBuckets = shard.store.scanEnd
+        indexBuckets = shard.store.bucketCount
         fills = shard.fills.statistics
         keptItems = shard.keptItems
         sweptFlush = shard.sweptFlush

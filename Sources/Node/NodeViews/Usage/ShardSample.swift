@@ -9,14 +9,17 @@ package struct ShardScan: Sendable {
     /// lock for about 50 microseconds.
     package static let (itemLimit, bucketLimit) = (256, 4_096)
 
+    /// The position before a shard's first item.
+    static let start = ShardCursor(samplingEvery: 1, bucketsPerStep: bucketLimit)
+
     /// The keys found, with the sizes of their items.
     private(set) var found: [(key: [UInt8], bytes: Int)] = []
     /// The number of items visited, including expired and flushed items.
     private(set) var met = 0
     /// The number of buckets scanned.
     private(set) var buckets = 0
-    /// The bucket at which the next scan starts.
-    private(set) var next = 0
+    /// The position at which the next scan starts.
+    private(set) var next = Self.start
     /// The total number of buckets in the shard.
     var allBuckets: Int
     /// The total number of items in the shard.
@@ -24,24 +27,19 @@ package struct ShardScan: Sendable {
 }
 
 extension ShardScan {
-    /// Scans items starting at `bucket`.
+    /// Scans items starting at `cursor`.
     ///
     /// A scan never wraps past the last bucket, so consecutive scans visit each item once per pass.
-    package init(at store: borrowing Store, from bucket: Int, now: Instant) {
-        self.init(allBuckets: store.scanEnd, allItems: store.statistics.items)
-        next = bucket
+    package init(at store: inout Store, from cursor: ShardCursor, now: Instant) {
+        self.init(allBuckets: store.bucketCount, allItems: store.statistics.items)
+        var cursor = cursor
         var items: [Item] = []
-        while next < allBuckets && buckets < Self.bucketLimit && found.count < Self.itemLimit {
-            items.removeAll(keepingCapacity: true)
-            met += store.scan(bucket: next, at: now) { items.append($0) }
-            for item in items {
-                let key = store.key(of: item).withUnsafeBytes { Array($0) }
-                found.append((key, store.bytes(of: item)))
-            }
-            buckets += 1
-            next += 1
+        (buckets, met) = store.visit(&cursor, at: now) { item in
+            items.append(item)
+            return items.count < Self.itemLimit
         }
-        if next >= allBuckets { next = 0 }
+        for item in items { found.append((Array(item.keyBytes), store.bytes(of: item))) }
+        next = cursor.isFinished ? Self.start : cursor
     }
 }
 
@@ -52,8 +50,8 @@ struct ShardSample: Sendable {
 
     private var looks: [(at: Int64, look: ShardScan)] = []
 
-    /// The bucket at which the next scan starts.
-    var next: Int { looks.last?.look.next ?? 0 }
+    /// The position at which the next scan starts.
+    var next: ShardCursor { looks.last?.look.next ?? ShardScan.start }
 
     /// Adds a scan and discards the oldest scans as needed.
     ///

@@ -55,8 +55,8 @@ package final class UsageBoard: Sendable {
 
     // MARK: Samples from event loops
 
-    /// Returns the bucket at which the next scan of a shard starts.
-    package func nextBucket(of shard: Int) -> Int { samples.withLock { $0[shard].next } }
+    /// Returns the position at which the next scan of a shard starts.
+    package func cursor(of shard: Int) -> ShardCursor { samples.withLock { $0[shard].next } }
 
     /// Adds the result of a partial scan of a shard.
     package func add(_ look: ShardScan, of shard: Int, at now: Instant) {

@@ -1,35 +1,5 @@
-// Reading all items, a piece at a time, for dumps.
-public import Primitives
-
-extension Store {
-    /// The number of buckets for ``scan(bucket:at:_:)``, which follows the number of items.
-    public var scanEnd: Int { index.bucketCount }
-
-    /// Calls `body` with each servable item of one index bucket.
-    ///
-    /// A scan from bucket 0 to ``scanEnd`` visits every item that is stored for the whole scan, if
-    /// it keeps ``scanHold``. An item may be visited twice if the index grows meanwhile.
-    ///
-    /// - Returns: The number of items in the bucket, including expired and flushed ones.
-    @discardableResult
-    public func scan(bucket: Int, at now: Instant, _ body: (Item) -> Void) -> Int {
-        var count = 0
-        index.forEach(bucket: bucket) { word in
-            count += 1
-            let layout = layout(at: Index.position(word))
-            if isServed(layout, at: now) { body(Item(layout: layout, word: word)) }
-        }
-        return count
-    }
-
-    /// Returns true if the item's key starts with `prefix`.
-    public func isItem(_ item: Item, under prefix: [UInt8]) -> Bool {
-        prefix.isEmpty || item.layout.key.starts(with: prefix)
-    }
-
-    /// Bytes the item takes, header and padding included.
-    public func bytes(of item: Item) -> Int { item.layout.bytes }
-}
+// The evictions that `watch` clients are told about.
+internal import Primitives
 
 /// An evicted item, as reported to clients that run `watch`.
 public struct EvictionRecord: Sendable {

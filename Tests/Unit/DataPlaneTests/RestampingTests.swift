@@ -4,7 +4,7 @@ import Storage
 import Testing
 
 /// The restamping of old items before a crossing merges their arcs' records.
-@Suite struct RestampScanTests {
+@Suite struct RestampingTests {
     private let harness = ShardHarness()
     private let floor = Version(epoch: 5, counter: 0)
 
@@ -17,9 +17,10 @@ import Testing
 
     private func restamp(notBefore: (KeyHash) -> Version? = { _ in .lowest }) {
         if harness.shard.epoch < 5 { harness.shard.adopt(epoch: 5) }
-        var (scan, isDone) = (RestampScan(), false)
-        while !isDone {
-            isDone = scan.step(in: &harness.shard, below: floor, at: harness.now.instant) {
+        var sweep = Sweep.restamping
+        let now = harness.now.instant
+        while !sweep.isDone {
+            harness.shard.restamp(&sweep, below: floor, at: now) {
                 notBefore($1)
             }
         }
