@@ -191,28 +191,20 @@ extension ClusterRouter {
     ) {
         guard let request = served.take() else { return }
         let (start, identifier) = (request.start, request.identifier)
-        let isAnswered = request.refusal == nil && !request.isDeferred
-        let isSlowed = request.isSlowed && isAnswered
-        let count = reply.count
-        let pins = request.finish(text, epoch: forwarder.epoch, at: now.instant, into: &reply)
+        let needs = request.needs
+        let (isAnswered, pins) = request.finish(
+            text, epoch: forwarder.epoch, at: now.instant, into: &reply)
         if !pins.isEmpty { host.unpin(pins) }
-        // A reply that is too large has just been replaced by a refusal, which has no gaps.
-        if !values.current.isEmpty && reply.count != count { values.current.removeAll() }
-        if mustHold {
-            guard isAnswered else { return forgetAwaited() }
-            let frame = host.take(from: start, of: &reply)
-            return hold(.frame(connection, identifier: identifier, frame), base: reply.count)
-        }
-        // Only replies to writes are delayed, and those never reference values in a shard.
-        guard isSlowed, reply.splices.isEmpty else { return }
-        throttle(Array(reply.bytes.unsafeBytes[start...]), of: connection)
-        reply.bytes.truncate(to: start)
+        guard isAnswered, !needs.isEmpty else { return }
+        let frame = host.take(from: start, of: &reply)
+        hold(
+            HeldReply(frame, at: reply.count, for: .frame(connection, identifier: identifier)),
+            until: needs)
     }
 
     /// Discards the request being executed after its link closed; returns false if there is none.
     public mutating func abandonRequest() -> Bool {
-        forgetAwaited()
-        return served.take() != nil
+        served.take() != nil
     }
 
     // MARK: Other event loops
@@ -223,34 +215,13 @@ extension ClusterRouter {
         case .results(let results): for result in results { complete(result) }
         case .fillOver(let hash): fills.endings.note(hash)
         case .backups: backups.wake()
-        case .values(let results): take(results)
+        case .values(let results):
+            // A value that no reply waits for has been read for a stream, which can now continue.
+            if hasBackups, results.contains(where: { $0.read.ticket == nil }) { backups.wake() }
+            receive(results)
         }
     }
 
-    /// Runs the commands that waited for a key's copies to be invalidated, and sends each result to
-    /// the event loop that received the command.
-    mutating func runQueue(_ hash: KeyHash) {
-        let (host, gate, now) = (host, gate?.pointee, now)
-        let results = host.use(hash) { shard in
-            defer { fills.endings.collect(from: &shard) }
-            return shard.runQueue(hash, gate, at: now, host)
-        }
-        for loop in Set(results.compactMap(\.loop)).sorted() {
-            let mail = RouterMail.results(results.filter { $0.loop == loop })
-            if loop == host.loop { handleMail(mail) } else { host.notify(.mail(mail, loop: loop)) }
-        }
-    }
-
-    mutating func complete(_ result: DeferredResult) {
-        if let gap = result.gap { return hold(result, for: gap) }
-        if let change = result.awaited { return hold(.deferred(result), until: [change]) }
-        let (host, reply) = (host, deferred.finish(result, &forwarder))
-        reviewCare()
-        guard let reply, let grant = result.grant else { return }
-        host.use(grant.hash) {
-            fills.bind(grant, to: reply.connection, request: reply.request, in: &$0, forwarder)
-        }
-    }
 }
 
 // MARK: Sockets

@@ -15,8 +15,8 @@
 //     DeferredCommands  writes that wait until copies of this node's keys are invalidated
 //     LoopFills         fill leases, and the reads that wait for them
 //     LoopHandOffs      incoming and outgoing arcs
-//     LoopBackups       the backups of chosen keys, and the replies that wait for them
-//     AwaitedValues     the replies that wait for values from flash
+//     LoopBackups       the backups of chosen keys
+//     AwaitedValues     the reads of values from flash
 //     RouterRestart     this node's restart in place; `LinkHold` holds requests during another's
 public import Coherence
 internal import DataPlane
@@ -208,7 +208,7 @@ public struct ClusterRouter: ~Copyable {
         copies.renewLeases(bootID: bootID, &forwarder)
         if forwarder.waits.parked.reasons[.owner] { outages.resend(&forwarder) }
         if outages.isBusy(forwarder) { outages.step(&forwarder) }
-        if forwarder.outages.hasSlowReplies { forwarder.continueSlowReplies(backups.held) }
+        if forwarder.outages.hasSlowReplies { forwarder.continueSlowReplies() }
         forwarder.reads.finishTurn(forwarder.links, forwarder.replies.connections, at: now.instant)
         if handOffs.isActive {
             for departure in handOffs.departures {

@@ -1,5 +1,6 @@
 // The invariants that must hold between any two calls to the router, whatever clients and other
 // nodes do.
+internal import MemcacheProtocol
 internal import Placement
 package import Primitives
 
@@ -49,14 +50,14 @@ extension ClusterRouter {
     package func checkInvariants() throws(BrokenInvariant) {
         try forwarder.checkInvariants()
         try deferred.checkInvariants(forwarder)
+        try checkHeldReplies()
         if let broken = forwarder.reads.brokenInvariant(forwarder.replies.connections) {
             throw BrokenInvariant(description: broken)
         }
+        let heldRequests = forwarder.waits.replies.requests()
         for queue in replies.connections.queues {
             let (number, read) = (queue.pointee.number, fills.reads.read(of: queue.pointee.number))
-            let held = (backups.held.requests(since: .distantFuture) + values.requests)
-                .filter { $0.connection == number }
-                .map(\.slot)
+            let held = heldRequests.filter { $0.connection == number }.map(\.slot)
             // Allow extra time: a request made just before the deadline may be held, then sent, and
             // its reply may wait for a backup.
             let extra = Interval.milliseconds(backups.plan == nil ? 3_500 : 7_500)
@@ -69,6 +70,24 @@ extension ClusterRouter {
             {
                 throw BrokenInvariant(description: "reply \(slot) of \(number) lacks one source")
             }
+        }
+    }
+
+    /// Checks that each need of a held reply is watched by the part that will end it.
+    private func checkHeldReplies() throws(BrokenInvariant) {
+        let waits = forwarder.waits
+        let watched: [(WaitReason, [HeldReplyTable.Ticket])] = [
+            (.flash, values.tickets), (.backup, backups.awaited.tickets),
+            (.throttle, waits.throttled.tickets),
+        ]
+        for (need, tickets) in watched where tickets != waits.replies.tickets(needing: need) {
+            throw BrokenInvariant(description: "a held reply waits for \(need) for ever")
+        }
+        guard waits.nextEnd <= waits.throttled.nextDeadline else {
+            throw BrokenInvariant(description: "no timer ends the wait of a throttled reply")
+        }
+        guard backups.awaited.isEmpty || isCareful else {
+            throw BrokenInvariant(description: "no turn looks for the backup node's confirmations")
         }
     }
 }
@@ -99,6 +118,25 @@ extension Forwarder {
         }
         try checkRetries()
         try checkPauses()
+        try checkChosenKeys()
+    }
+
+    /// Checks the rules at the top of Forwarder+Backups.swift on the parked commands.
+    private func checkChosenKeys() throws(BrokenInvariant) {
+        for command in waits.parked.all {
+            let request = command.request
+            if request.isToBackup, !request.isChosen || request.failure.isOfChange {
+                throw BrokenInvariant(description: "request \(request.slot) goes to a backup node")
+            }
+            guard request.isChosen else { continue }
+            if command.reason == .owner, command.end > request.beganAt + Outage.limit {
+                throw BrokenInvariant(description: "request \(request.slot) waits too long")
+            }
+            let isDeletion = request.verb == .delete || request.verb == .metaDelete
+            if !isDeletion, command.answer != nil || command.reason == .delete {
+                throw BrokenInvariant(description: "write \(request.slot) may get a soft answer")
+            }
+        }
     }
 
     /// Checks that every pause has a reason that will end.

@@ -2,6 +2,8 @@
 
 import signal
 import threading
+import time
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
@@ -121,3 +123,25 @@ def test_a_large_value_that_comes_while_its_key_moves_is_stored() -> None:
 def test_whoever_dies_in_a_hand_off_leaves_one_owner_and_nothing_stale(point: str) -> None:
     # The other places: Benchmarks/Scenarios/hand_offs.py.
     go_through([point])
+
+
+def test_a_writer_of_large_values_is_throttled_so_that_a_drain_ends() -> None:
+    value = b"v" * 200_000
+    with Cluster([1, 1], "-m", "256") as cluster:
+        await_balance(cluster)
+        source, target = cluster.nodes[1], cluster.nodes[0]
+        keys = [key.encode() for key, owner in cluster.owners([f"k{n}" for n in range(200)]).items() if owner == 1]
+        writes = b"".join(b"set %b 0 0 %d\r\n%b\r\n" % (key, len(value), value) for key in keys)
+        with ThreadPoolExecutor(1) as pool, source.connect() as connection:
+            drain = None
+            longest = 0.0
+            while drain is None or not drain.done():
+                began = time.monotonic()
+                connection.send(writes)
+                assert {connection.read_line() for _ in keys} == {b"STORED"}
+                longest = max(longest, (time.monotonic() - began) / len(keys))
+                drain = drain or pool.submit(run_kiln, "drain", "n1", "--server", source.name, timeout=25)
+            print(longest, drain.result())
+            assert drain.result().returncode == 0, drain.result().stderr
+        with target.connect() as connection:
+            assert all(connection.get(key) == value for key in keys)

@@ -186,7 +186,10 @@ final class Bench {
             ticket: 0, bytes: Array(text.utf8), key: key(in: text), deadline: now)
         let result = host.run(
             queued, in: &host.shard, at: Moment(clocks, notBefore: .lowest), reply: &reply)
-        router.collectFills(from: &host.shard, for: connection)
+        var handle = handle(connection)
+        let hash = KeyHash(of: queued.key.span.bytes)
+        _ = router.conclude(
+            .miss, of: queued.key.span.bytes, hash, for: &handle, in: &host.shard, reply: &reply)
         return result.result
     }
 

@@ -23,7 +23,7 @@ import Testing
         buffer.bytes.append(text: reply)
         change(&request)
         let pins = Array(text.utf8).withUnsafeBytes {
-            request.finish($0, epoch: 4, at: now, into: &buffer)
+            request.finish($0, epoch: 4, at: now, into: &buffer).pins
         }
         #expect(pins.isEmpty)
         let bytes = buffer.bytes.unsafeBytes.dropFirst(6)

@@ -45,6 +45,7 @@ final class ShardBench: RouterHost, NearHost {
     var locks = 0
     /// The shared memory, which makes the node a near node.
     var regions: [BenchRegion] = []
+    var flash: (any FlashDevice)?
     var fetches = NearFetches(window: 1_024, secret: 7)
     private let memory: [UnsafeMutableRawPointer]
     private let parser = RequestParser(limits: ProtocolLimits(valueBytes: 1 << 10)).forNodes

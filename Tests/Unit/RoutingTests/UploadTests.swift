@@ -92,6 +92,40 @@ import Testing
         #expect(stored == "VA 3\r\nold\r\n")
     }
 
+    /// Begins a hand-off of all keys, and changes more of them than it can send.
+    private func outrunHandOff() {
+        let arcs = ArcSet([.positions(after: 0, through: 0)], on: .xxh3)
+        bench.host.shard.beginHandOff(7, arcs, of: 1)
+        var number = 0
+        while !bench.host.shard.isFallingBehind(7), number < 20_000 {
+            _ = bench.run("delete k\(number)\r\n", of: client)
+            number += 1
+        }
+    }
+
+    @Test func anUploadIsThrottledDuringAHandOff() {
+        outrunHandOff()
+        #expect(bench.deliver(client) == "" && bench.paused.isEmpty)
+        #expect(begin() && finish() == .executed)
+        #expect(bench.deliver(client) == "STORED\r\n" && bench.paused == [client])
+    }
+
+    @Test func anOversizeWriteIsThrottledDuringAHandOff() {
+        outrunHandOff()
+        refuseOversize("set", key)
+        #expect(bench.deliver(client) == "" && bench.paused == [client])
+    }
+
+    @Test func aWriteThatHasWaitedForCopiesIsThrottledDuringAHandOff() throws {
+        outrunHandOff()
+        #expect(isCopied())
+        _ = bench.withCommand(text) { bench.submit($0, of: client) }
+        try bench.acknowledgeInvalidations()
+        #expect(bench.deliver(client) == "" && stored == "VA 3\r\nnew\r\n")
+        bench.pass(milliseconds: 5)
+        #expect(bench.deliver(client) == "STORED\r\n")
+    }
+
     private func refuseOversize(_ verb: String, _ key: String) {
         var handle = bench.handle(client)
         bench.withCommand("\(verb) \(key) 0 0 1\r\nx\r\n") {

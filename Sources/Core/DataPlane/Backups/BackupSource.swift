@@ -150,6 +150,7 @@ public struct BackupSource {
         if let start = sent.lazy.compactMap(\.scan).first { scan.rewind(to: start) }
         changes.rewind()
         (sent, sentBytes, attempt, awaitsFlash) = ([], 0, attempt + 1, false)
+        assert(changes.count == 0 || hasUnsentChanges, "an unconfirmed change is not sent again")
     }
 
     /// Sends the items that are read again, because the backup node may have evicted them.
@@ -167,6 +168,8 @@ public struct BackupSource {
         }
         sent.removeFirst()
         sentBytes -= first.bytes
+        assert(first.changes <= changes.sent, "a change is confirmed before it was sent")
+        assert(sentBytes >= 0 && sent.isEmpty == (sentBytes == 0), "the window is miscounted")
         changes.confirm(through: first.changes)
         finishScan(plan)
         return true
@@ -219,6 +222,10 @@ public struct BackupSource {
             writer.truncate(to: start)
             return false
         }
+        assert(next == nil, "a message is sent before the newest plan is settled")
+        assert(
+            from == nil || changes.sent == sentBefore && !hasUnsentChanges,
+            "the scan overtakes a change")
         number += 1
         itemCount += UInt64(elements.count)
         sentBytes += writer.count - start
@@ -268,6 +275,9 @@ private struct BackupWriter {
         if attributes.version < bound {
             attributes.restamp(to: attributes.version.restamped(in: bound.epoch), keepsCAS: true)
         }
+        assert(
+            attributes.version >= bound && attributes.cas == item.attributes.cas,
+            "a backup would be invalid or change its CAS")
         elements.append(
             item, attributes, lease: lease, isInUse: cause != .scan, at: now, to: &writer)
     }

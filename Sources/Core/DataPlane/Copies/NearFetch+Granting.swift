@@ -25,20 +25,14 @@ extension NearFetch {
         effects: inout [InvalidationRounds.Effect]
     ) {
         let hash = grant.hash
-        guard shard.backups.source.awaitedChange(of: hash) == nil else {
-            return grant.refusal = .changing
-        }
         let item = shard.store.find(key.span.bytes, hash, now)
+        guard shard.mayCopy(item, hash) else { return grant.refusal = .changing }
         if let item {
             let attributes = shard.store.attributes(of: item)
             (grant.flags, grant.cas) = (attributes.flags, attributes.cas)
             grant.nanosecondsLeft = attributes.expiry.nanosecondsLeft(at: now.instant)
             grant.valueCount = shard.store.valueCount(of: item)
             grant.hasBinaryKey = attributes.state.contains(.binaryKey)
-            // Only the owner tracks fill leases, and a value on flash may turn out to be lost.
-            guard !attributes.state.isLeased, !item.isOnFlash else {
-                return grant.refusal = .changing
-            }
             guard grant.valueCount <= RegionShape.valueLimit else {
                 return grant.refusal = .tooLarge
             }

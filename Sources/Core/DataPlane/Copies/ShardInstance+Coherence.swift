@@ -10,6 +10,16 @@ import Storage
 extension ShardInstance {
     // MARK: The owner
 
+    /// Returns true if reads may be answered from a copy of a key's item, or of its absence.
+    ///
+    /// They need the owner while the backup node lacks the key's state, while the item is stale or
+    /// being filled, and while its value is on flash, where it may turn out to be lost.
+    mutating func mayCopy(_ item: Item?, _ hash: KeyHash) -> Bool {
+        guard backups.source.awaitedChange(of: hash) == nil else { return false }
+        guard let item else { return true }
+        return !item.attributes.state.isLeased && !item.isOnFlash
+    }
+
     /// Returns the item that another node wants to copy, and registers that node as a holder.
     ///
     /// The result is nil if the node may not keep a copy.
@@ -20,17 +30,13 @@ extension ShardInstance {
         _ sessions: borrowing ReadSessions, at now: Instant, notBefore: Version
     ) -> CoherenceMessage.Item? {
         guard sessions.mayKeep(holder, session: fetch.session, at: now),
-            backups.source.awaitedChange(of: hash) == nil,
             let item = store.find(
                 fetch.key.span.bytes, hash: hash, at: now, notBefore: notBefore)
         else { return nil }
         let attributes = store.attributes(of: item)
         rounds.prune(hash, sessions, at: now)
-        // Never copy an item that is stale or being filled, because only the owner tracks fill
-        // leases.
-        guard !attributes.state.isLeased else { return nil }
-        // The holder forwards its read too, which brings the value back from flash.
-        guard !item.isOnFlash else { return nil }
+        // The holder forwards its read too, which brings a value back from flash.
+        guard mayCopy(item, hash) else { return nil }
         let loan = rounds.lend(hash, at: now)
         guard loan != nil || rounds.keep(hash, by: holder, session: fetch.session) else {
             return nil
@@ -381,16 +387,16 @@ public struct ItemSnapshot: Sendable {
 extension ShardInstance {
     /// Returns a snapshot of an item; nil if its reads need the shard.
     ///
-    /// They do if the item is stale, being filled or unconfirmed, or if a client watches the reads.
+    /// They do if the item may not be copied, or if a client watches the reads.
     public mutating func snapshot(
         _ key: RawSpan, _ hash: KeyHash, at now: Moment, _ budget: SnapshotBudget,
         lease: (session: UInt64, owner: Int32) = (0, 0)
     ) -> ItemSnapshot? {
-        guard !watching.contains(.fetchers), backups.source.awaitedChange(of: hash) == nil,
-            let item = store.find(key, hash, now),
-            case let attributes = item.attributes, attributes.state.isSubset(of: .binaryKey),
+        guard !watching.contains(.fetchers), let item = store.find(key, hash, now),
+            mayCopy(item, hash),
             let snapshot = store.snapshot(of: item, hash: hash, budget)
         else { return nil }
+        let attributes = item.attributes
         var about = RegionCopy(hash, session: lease.session, cell: Int(lease.owner))
         (about.flags, about.cas) = (attributes.flags, attributes.cas)
         about.hasBinaryKey = attributes.state.contains(.binaryKey)

@@ -5,7 +5,7 @@ import Primitives
 public import Storage
 
 /// The place in a reply at which a value on flash belongs.
-public struct ValueGap: Sendable {
+public struct ValueGap: Equatable, Sendable {
     /// The item's key.
     public let key: [UInt8]
     /// The location of the missing bytes.

@@ -52,7 +52,8 @@ extension Forwarder {
     mutating func repeatRead(
         _ read: PendingRequest, _ text: [UInt8], epoch: UInt64 = 0, failedOn link: Int?
     ) -> Bool {
-        replies.connections.find(read.connection)?.pointee.keys.isWritten(
+        assert(!read.failure.isOfChange, "a write that may have run is repeated")
+        return replies.connections.find(read.connection)?.pointee.keys.isWritten(
             read.hash, after: read.slot) == false
             && keepForRetry(read, text, epoch: epoch, failedOn: link)
     }

@@ -22,12 +22,12 @@ struct LoopBackups {
     /// The plan of the loop's table; nil unless the node has backups or is giving them up.
     private(set) var plan: BackupPlan?
     var stream = BackupStream()
-    var held = HeldReplies()
+    var awaited = AwaitedChanges()
     var expected = ExpectedBackups()
     /// True if the request being parsed asks this node as the backup node of its key.
     var isAskedAsBackup = false
     /// One bit for each event loop that has changes to send or replies to release.
-    var loopsToWake: UInt64 = 0
+    private var loopsToWake: UInt64 = 0
     /// The first shard's turnover when the owners were last asked for their read items.
     private var turnover = 0.0
     /// The backup that was last reported as complete, and the time at which that is repeated.
@@ -39,9 +39,9 @@ struct LoopBackups {
 
     /// Returns the time by which this loop must send or release again.
     func nextDeadline(after now: Instant) -> Instant {
-        if stream.isDue || held.isDue { return now }
+        if stream.isDue || awaited.isDue { return now }
         if let pause = stream.pause { return now + pause }
-        return held.isEmpty ? .distantFuture : now + .milliseconds(20)
+        return awaited.isEmpty ? .distantFuture : now + .milliseconds(20)
     }
 
     /// Gives all shards a new table's plan, because this loop can write to any of them.
@@ -59,8 +59,17 @@ struct LoopBackups {
         !host.allSatisfy { !$0.store.isReopening }
     }
 
+    /// Starts watching the changes that a held reply reveals, and has their shards' loops send them.
+    mutating func expect(
+        _ changes: [AwaitedChange], for ticket: HeldReplyTable.Ticket, _ host: any RouterHost,
+        at now: Instant
+    ) {
+        awaited.add(changes, for: ticket, at: now)
+        for change in changes { loopsToWake |= 1 << UInt64(change.shard % host.loops) }
+    }
+
     /// Makes this loop send and release whatever is due.
-    mutating func wake() { (stream.isDue, held.isDue) = (true, true) }
+    mutating func wake() { (stream.isDue, awaited.isDue) = (true, true) }
 
     /// Sends this loop's changes, and wakes the other loops that have work.
     mutating func send(_ host: any RouterHost, _ forwarder: inout Forwarder) {
@@ -68,7 +77,7 @@ struct LoopBackups {
         let own = UInt64(1) << UInt64(host.loop)
         if stream.isDue || stream.pause != nil || loopsToWake & own != 0 {
             loopsToWake |= stream.send(plan, host, &forwarder)
-            if loopsToWake & own != 0 { held.isDue = true }
+            if loopsToWake & own != 0 { awaited.isDue = true }
         }
         var others = loopsToWake & ~own
         loopsToWake = 0
@@ -141,10 +150,12 @@ struct LoopBackups {
             report(plan, host, at: forwarder.now)
             askForReadItems(plan, host, &forwarder)
         }
-        if plan.table.topology.ring.backups.isEmpty, held.isEmpty,
+        if plan.table.topology.ring.backups.isEmpty, awaited.isEmpty,
             host.allSatisfy({ !$0.backups.source.isInUse && !$0.backups.isSweeping })
         {
-            (self.plan, stream, held) = (nil, BackupStream(), HeldReplies())
+            self.plan = nil
+            stream = BackupStream()
+            awaited = AwaitedChanges()
         }
     }
 

@@ -12,6 +12,7 @@ public import DataPlane
 public import MemcacheProtocol
 public import Placement
 public import Primitives
+internal import Storage
 
 extension ClusterRouter {
     // MARK: Placing
@@ -136,17 +137,49 @@ extension ClusterRouter {
             return execution
         }
         let moment = Moment(now, notBefore: notBefore, writtenSince: addressBound(of: connection))
-        return run(command, of: &connection, at: moment, in: &shard, reply: &reply)
+        return run(
+            command, of: &connection, at: moment, isBackedUp: false, in: &shard, reply: &reply)
+    }
+
+    /// Updates ``isCareful``.
+    mutating func reviewCare() { isCareful = hasDeferred || hasBackups || values.isForced }
+
+    /// Executes a command that may have to wait, or returns nil if it is an ordinary one.
+    @usableFromInline @inline(never)
+    mutating func executeCarefully(
+        _ command: KeyedCommand, of connection: inout RoutedConnection, notBefore: Version,
+        in shard: inout ShardInstance, reply: inout ReplyBuffer
+    ) -> Execution? {
+        if hasDeferred, isBehindDeferred(command.hash, connection) {
+            // The earlier invalidation may already have finished on another event loop. Queuing is
+            // still safe, because a new invalidation completes at once if no node holds a copy.
+            return enqueue(command, of: &connection, in: &shard)
+        }
+        if values.isForced {
+            shard.store.demote(command.key.bytes, hash: command.hash, at: now.instant)
+        }
+        let isChosen = isChosen(command.key)
+        guard isChosen || shard.backups.source.covers(command.key.bytes, command.hash) else {
+            return nil
+        }
+        if shard.backups.source.isFull && !command.isAnsweredByCopy { return .refused }
+        let bound = isChosen ? 0 : addressBound(of: connection)
+        let moment = Moment(now, notBefore: notBefore, writtenSince: bound)
+        return run(
+            command, of: &connection, at: moment, isBackedUp: true, in: &shard, reply: &reply)
     }
 
     /// Runs a command, unless it must wait for its key's copies.
     @inlinable @_transparent
     mutating func run(
         _ command: KeyedCommand, of connection: inout RoutedConnection, at moment: Moment,
-        in shard: inout ShardInstance, reply: inout ReplyBuffer
+        isBackedUp: Bool, in shard: inout ShardInstance, reply: inout ReplyBuffer
     ) -> Execution {
+        let start = reply.bytes.count
         if let result = command.read(in: &shard, at: moment, reply: &reply) {
-            return reply.hasGap ? awaitValue(result, connection, &reply) : .done(result)
+            guard isBackedUp || reply.hasGap else { return .done(result) }
+            return conclude(
+                command, result, from: start, for: &connection, in: &shard, reply: &reply)
         }
         if shard.epoch < moment.writtenSince, refusesEarlyWrite(command, connection) {
             return .skipped
@@ -156,13 +189,12 @@ extension ClusterRouter {
         {
             return enqueue(command, of: &connection, in: &shard)
         }
-        let start = reply.bytes.count
         let result = command.run(in: &shard, at: moment, reply: &reply)
-        if shard.fills.hasPendingEvents { collectFills(from: &shard, for: queue(of: &connection)) }
-        if shard.isHandingOff { slowDownIfBehind(command, &connection, &shard) }
-        if reply.hasGap { return awaitValue(result, connection, &reply) }
-        return result.fill == .lost && command.waitsForFill
-            ? .awaitsFill(result, replyStart: start) : .done(result)
+        guard
+            isBackedUp || reply.hasGap || shard.isHandingOff || shard.fills.hasPendingEvents
+                || result.fill == .lost
+        else { return .done(result) }
+        return conclude(command, result, from: start, for: &connection, in: &shard, reply: &reply)
     }
 
     /// Makes another node retry a write whose value its address would hide, because the shard still
@@ -193,8 +225,9 @@ extension ClusterRouter {
         case (.awaitsFill(_, let start), _):
             _ = awaitFill(command.parsed, command.text, lostFrom: start, of: queue, behind: &reply)
             return true
-        case (.held(_, let start), _):
-            hold(command, from: start, of: queue, behind: &reply)
+        case (.held(_, let start, let needs), _):
+            let held = takeReply(to: command, from: start, needs, of: queue, behind: &reply)
+            if let held { hold(held, until: needs) }
             return true
         case (.deferred, let head?): awaitResponse(head, command.key, of: queue, behind: &reply)
         case (_, let head?):
@@ -207,13 +240,34 @@ extension ClusterRouter {
             return true
         case (_, nil): break
         }
-        var described = command.described
-        described.isChosen = isChosen(command.key)
-        if expect(execution, described, isPart: command.isPart, of: queue, behind: &reply) {
+        if expect(execution, describe(command), isPart: command.isPart, of: queue, behind: &reply) {
             return true
         }
         cutOff(&connection, behind: &reply)
         return false
+    }
+
+    /// Returns the description that a command's reply slot keeps.
+    private func describe(_ command: KeyedCommand) -> PeerCommand {
+        var described = command.described
+        described.isChosen = isChosen(command.key)
+        return described
+    }
+
+    /// Completes the reply to a client's command, and moves it out of `reply`.
+    private mutating func takeReply(
+        to command: KeyedCommand, from start: Int, _ needs: ReplyNeeds,
+        of connection: ConnectionNumber,
+        behind reply: inout ReplyBuffer
+    ) -> HeldReply? {
+        if case .retrieval(_, _, isPart: false) = command.form { reply.bytes.append(ReplyText.end) }
+        let described = describe(command)
+        // A read is sent again if the backup node never confirms what it has shown.
+        let mayRepeat = !described.failure.isOfChange && !needs.changes.isEmpty
+        return takeReply(
+            to: described, from: start, isPart: command.isPart,
+            response: command.head.map { AwaitedResponse($0, key: command.key) },
+            read: mayRepeat ? command.text : nil, of: connection, behind: &reply)
     }
 
     // MARK: Writes that wait for invalidation
@@ -286,23 +340,4 @@ extension ClusterRouter {
         return true
     }
 
-    // MARK: After a command
-
-    /// Collects the fill leases that a command won or ended; the shard's lock must be held.
-    @usableFromInline
-    mutating func collectFills(from shard: inout ShardInstance, for connection: ConnectionNumber) {
-        let request = request(of: connection)?.identifier
-        fills.collect(from: &shard, for: connection, request: request, forwarder)
-    }
-
-    /// Throttles a connection if it changes keys faster than a hand-off can send them.
-    @usableFromInline
-    mutating func slowDownIfBehind(
-        _ command: KeyedCommand, _ connection: inout RoutedConnection, _ shard: inout ShardInstance
-    ) {
-        guard command.parsed.verb != .metaGet, !command.isPart,
-            shard.isFallingBehind(command.key.bytes, command.hash)
-        else { return }
-        slowDown(queue(of: &connection))
-    }
 }

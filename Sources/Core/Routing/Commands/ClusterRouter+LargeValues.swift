@@ -112,28 +112,26 @@ extension ClusterRouter {
         let bound = key.withUnsafeBytes { addressBound(of: connection, $0) }
         let moment = Moment(now, notBefore: notBefore, writtenSince: bound)
         var upload: Upload? = done.upload
-        var isHeld = false
-        host.use(hash) { shard in
-            guard let upload = upload.take() else { return }
+        let needs = host.use(hash) { shard -> ReplyNeeds? in
+            guard let upload = upload.take() else { return nil }
             shard.rounds.endUpload(hash)
             shard.finishUpload(
                 upload, command, line: line.span.bytes, key: key.span.bytes, hash: hash, at: moment,
                 reply: &reply)
-            if shard.fills.hasPendingEvents {
-                collectFills(from: &shard, for: queue(of: &connection))
-            }
             observe(&shard)
-            isHeld = awaitsBackup(of: hash, in: &shard)
+            return conclude(
+                .write, of: key.span.bytes, hash, for: &connection, in: &shard, reply: &reply)
         }
         if let request { reply.translate(from: start, request.head, key: key) }
-        if isHeld {
-            let response = key.withUnsafeBytes { key in
-                request.map { AwaitedResponse($0.head, key: key) }
-            }
-            hold(
-                PeerCommand(command.verb, hash, ForwardFailure(command)), from: start,
-                response: response, of: queue(of: &connection), behind: &reply)
+        guard let needs else { return .executed }
+        var write = PeerCommand(command.verb, hash, ForwardFailure(command))
+        write.isChosen = key.withUnsafeBytes { isChosen($0) }
+        let response = key.withUnsafeBytes { key in
+            request.map { AwaitedResponse($0.head, key: key) }
         }
+        let queue = queue(of: &connection)
+        let held = takeReply(to: write, from: start, response: response, of: queue, behind: &reply)
+        if let held { hold(held, until: needs) }
         return .executed
     }
 
@@ -206,21 +204,21 @@ extension ClusterRouter {
             return nil
         }
         let (host, moment) = (host, Moment(now, notBefore: notBefore))
-        var isHeld = false
+        var needs: ReplyNeeds?
         let execution = host.use(hash) { shard -> Execution? in
             if replaces, shard.rounds.isKept(hash) || isBehindDeferred(hash, connection) {
                 return deferDeletion(key, hash, isAwaited: !connection.isPeer, in: &shard)
             }
             shard.refuseLargeValue(command, key: key.bytes, hash: hash, at: moment)
-            if shard.fills.hasPendingEvents {
-                collectFills(from: &shard, for: queue(of: &connection))
-            }
             observe(&shard)
-            isHeld = awaitsBackup(of: hash, in: &shard)
+            needs = conclude(
+                .write, of: key.bytes, hash, for: &connection, in: &shard, reply: &reply)
             return .done(CommandResult(.refused))
         }
-        if isHeld && !connection.isPeer {
-            hold(deletion, from: reply.bytes.count, of: queue(of: &connection), behind: &reply)
+        if let needs {
+            let queue = queue(of: &connection)
+            let held = takeReply(to: deletion, from: reply.bytes.count, of: queue, behind: &reply)
+            if let held { hold(held, until: needs) }
         }
         guard let execution, !execution.hasRun else { return execution }
         _ = expect(execution, deletion, isPart: false, of: queue(of: &connection), behind: &reply)

@@ -12,8 +12,8 @@ public enum Execution: Equatable, Sendable {
     ///
     /// `replyStart` is the offset of the reply that says so.
     case awaitsFill(CommandResult, replyStart: Int)
-    /// The command ran, and the reply at `replyStart` must wait for flash or for a backup node.
-    case held(CommandResult, replyStart: Int)
+    /// The command ran, and the reply at `replyStart` must wait until its needs are met.
+    indirect case held(CommandResult, replyStart: Int, ReplyNeeds)
     /// The command waits for its key's copies to be invalidated; `ticket` identifies it until then.
     case deferred(ticket: UInt64)
     /// The command was rejected because too many are waiting.
@@ -33,7 +33,7 @@ public enum Execution: Equatable, Sendable {
     @inlinable
     public var result: CommandResult {
         switch self {
-        case .done(let result), .awaitsFill(let result, _), .held(let result, _): result
+        case .done(let result), .awaitsFill(let result, _), .held(let result, _, _): result
         case .deferred, .refused, .skipped: .miss
         }
     }

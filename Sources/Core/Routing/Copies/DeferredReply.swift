@@ -30,14 +30,12 @@ public struct DeferredResult: Sendable {
     var reply: [UInt8]?
     /// True if the command is a retrieval such as `get`, so its reply must end with `END`.
     var isRetrieval = false
-    /// The value on flash that the reply lacks, if any.
-    var gap: ValueGap?
     /// The fill lease that the command won, if any.
     var grant: FillLeases.Grant?
 
-    /// The changes that the backup node must confirm before the reply is sent.
-    var awaited: AwaitedChange?
-    /// True if the backup node has not confirmed them, so that the outcome is unknown.
+    /// The conditions that must be met before the reply is sent.
+    var needs = ReplyNeeds()
+    /// True if one of them has failed, so that the outcome is unknown.
     var isUnconfirmed = false
 
     /// The event loop waiting for the result, or nil if there is none.

@@ -6,24 +6,37 @@ internal import Placement
 internal import Primitives
 internal import Storage
 
-extension ShardInstance {
+extension ClusterRouter {
     /// The maximum total size of the replies to one key's queued commands.
     ///
     /// The limit is needed because each command may return a large value. Once it is exceeded, the
     /// remaining commands are not run and must be retried.
     private static let replyBytesLimit = 32 << 20
 
+    /// Runs the commands that waited for a key's copies to be invalidated, and sends each result to
+    /// the event loop that received the command.
+    mutating func runQueue(_ hash: KeyHash) {
+        let host = host
+        let results = host.use(hash) { runQueue(hash, in: &$0) }
+        for loop in Set(results.compactMap(\.loop)).sorted() {
+            let mail = RouterMail.results(results.filter { $0.loop == loop })
+            if loop == host.loop { handleMail(mail) } else { host.notify(.mail(mail, loop: loop)) }
+        }
+    }
+
     /// Runs a key's queued commands in order, now that its copies are invalidated.
     ///
     /// Nothing runs if another event loop has already done so, or if a holder is still awaited.
     /// Each command's deadline, the serve lease and the key's ownership are checked just before it
     /// runs. If a check fails, the command is not run and its result has no reply.
-    mutating func runQueue(
-        _ hash: KeyHash, _ gate: ServeGate?, at turn: ClockReading, _ host: any RouterHost
-    ) -> [DeferredResult] {
+    private mutating func runQueue(_ hash: KeyHash, in shard: inout ShardInstance)
+        -> [DeferredResult]
+    {
+        let gate = gate?.pointee
+        let turn = now
         var output = ReplyBuffer(capacity: 256)
         var replyBytes = 0
-        return rounds.takeQueue(hash, at: turn.instant).map { command in
+        return shard.rounds.takeQueue(hash, at: turn.instant).map { command in
             var result = DeferredResult(ticket: command.ticket, command: command.bytes)
             // Read the clock again, because the loop may have stalled during this iteration.
             let isInTime = command.deadline >= host.now
@@ -33,14 +46,30 @@ extension ShardInstance {
             else { return result }
             let moment = Moment(turn, notBefore: bound, writtenSince: command.writtenSince)
             result.isRetrieval =
-                host.run(command, in: &self, at: moment, reply: &output).isRetrieval
-            // If the command won a fill lease, pass it to the client's event loop to be recorded.
-            result.grant = fills.hasPendingEvents ? fills.takeGrant() : nil
-            result.awaited = awaitedChange(of: hash)
-            result.gap = output.gap.take()
-            replyBytes += output.count + (result.gap?.place.count ?? 0)
-            result.reply = takeFlat(&output)
+                host.run(command, in: &shard, at: moment, reply: &output).isRetrieval
+            // The client's event loop holds the reply, and records the fill lease.
+            (result.needs, result.grant) = conclude(
+                .write, of: command.key.span.bytes, hash, in: &shard, reply: &output)
+            replyBytes += result.needs.gaps.reduce(output.count) { $0 + $1.place.count }
+            result.reply = shard.takeFlat(&output)
             return result
+        }
+    }
+
+    /// Handles the result of one of this event loop's deferred commands.
+    mutating func complete(_ result: DeferredResult) {
+        guard let bytes = result.reply, !result.needs.isEmpty else { return deliver(result) }
+        hold(HeldReply(bytes, at: 0, for: .deferred(result)), until: result.needs)
+    }
+
+    /// Answers a deferred command, or forwards it if it has not run.
+    mutating func deliver(_ result: DeferredResult) {
+        let reply = deferred.finish(result, &forwarder)
+        reviewCare()
+        guard let reply, let grant = result.grant else { return }
+        let host = host
+        host.use(grant.hash) {
+            fills.bind(grant, to: reply.connection, request: reply.request, in: &$0, forwarder)
         }
     }
 }

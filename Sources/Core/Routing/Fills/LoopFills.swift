@@ -182,7 +182,10 @@ struct LoopFills {
                 output.bytes.append(ReplyText.end)
                 answer = shard.takeFlat(&output)
             }
-            collect(from: &shard, for: connection, request: nil, forwarder)
+            if let grant = shard.fills.takeGrant() {
+                bind(grant, to: connection, request: nil, in: &shard, forwarder)
+            }
+            endings.collect(from: &shard)
             return (answer, result.fill == .lost)
         }
         if isLost {
@@ -191,15 +194,6 @@ struct LoopFills {
             reads.answer(connection, with: answer, &forwarder)
         }
         return answer.count
-    }
-
-    /// Collects the fill leases that a command from `connection` has won or ended in a shard.
-    mutating func collect(
-        from shard: inout ShardInstance, for connection: ConnectionNumber, request: UInt64?,
-        _ forwarder: borrowing Forwarder
-    ) {
-        guard let grant = shard.fills.takeGrant() else { return endings.collect(from: &shard) }
-        bind(grant, to: connection, request: request, in: &shard, forwarder)
     }
 
     /// Makes a client wait while another client fills a key that this node owns.

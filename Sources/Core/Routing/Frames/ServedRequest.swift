@@ -29,9 +29,8 @@ public struct ServedRequest: Sendable {
     var refusal: ServeGate.Refusal?
     /// True if the request waits for an invalidation and is answered afterwards.
     var isDeferred = false
-    /// True if the reply must be delayed, because the client writes faster than a hand-off can
-    /// copy.
-    var isSlowed = false
+    /// The needs of the commands that have run.
+    var needs = ReplyNeeds()
     /// The offset of the reply frame in the buffer's bytes.
     ///
     /// `composed` is the same position, but also counts earlier values that the buffer only
@@ -77,20 +76,21 @@ public struct ServedRequest: Sendable {
     ///   - epoch: The epoch of this node's routing table.
     ///   - now: This node's clock at the start of the event loop iteration.
     ///   - reply: Holds the frame.
-    /// - Returns: The discarded splices, whose pins the caller must release.
+    /// - Returns: True if the buffer still has the commands' replies, and the discarded splices, whose
+    ///   pins the caller must release.
     consuming func finish(
         _ text: UnsafeRawBufferPointer, epoch: UInt64, at now: Instant,
         into reply: inout ReplyBuffer
-    ) -> [Splice] {
-        if isDeferred { return reply.truncate(to: start) }
+    ) -> (isAnswered: Bool, pins: [Splice]) {
+        if isDeferred { return (false, reply.truncate(to: start)) }
         let count = reply.count - composed - PeerFrame.headerBytes
         if let refusal = refusal ?? Self.objection(to: count, text, isUnordered: isUnordered) {
             let pins = reply.truncate(to: start)
             Self.refuse(identifier, refusal, text, epoch: epoch, at: now, into: &reply.bytes)
-            return pins
+            return (false, pins)
         }
         reply.bytes.overwrite(UInt32(truncatingIfNeeded: count), at: start)
-        return []
+        return (true, [])
     }
 
     /// Returns a refusal if a reply of `count` bytes is too large to send.

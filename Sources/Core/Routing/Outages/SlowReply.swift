@@ -75,7 +75,7 @@ struct SlowReply: Sendable {
 extension Forwarder {
     /// Sends the early bytes that are due for the writes that wait for a lost or silent owner.
     @inline(never)
-    mutating func continueSlowReplies(_ held: borrowing HeldReplies) {
+    mutating func continueSlowReplies() {
         guard now >= outages.nextSlowCheck else { return }
         outages.nextSlowCheck = now + LinkWatch.checkInterval / 2
         // A write that was not sent is answered after 0.4 s, and only a delete waits longer.
@@ -89,7 +89,7 @@ extension Forwarder {
         }
         let doubtful = outages.hasBackups ? doubtfulWrites() : []
         if outages.hasBackups {
-            writes += chosenWrites(held).map {
+            writes += chosenWrites().map {
                 ($0, now - $0.beganAt >= Outage.deleteWait)
             }
         }
@@ -131,9 +131,12 @@ extension Forwarder {
     }
 
     /// Returns the writes of chosen keys that have long waited for an owner or its backup node.
-    private func chosenWrites(_ held: borrowing HeldReplies) -> [PendingRequest] {
+    private func chosenWrites() -> [PendingRequest] {
         let time = now - Outage.writeWait
-        var writes = held.requests(since: time) + waits.parked[.owner].map(\.request)
+        var writes = waits.replies.requests {
+            $0.needs[.backup] && $0.request?.beganAt ?? now <= time
+        }
+        writes += waits.parked[.owner].map(\.request)
         for number in links.active {
             links[number]?.pointee.state.open?.pointee.forEach {
                 if $0.beganAt <= time { writes.append($0) }

@@ -25,14 +25,19 @@ extension ClusterRouter {
 
     @usableFromInline
     mutating func openQueue(_ connection: inout RoutedConnection) -> ConnectionNumber {
-        if !isActive { readLease(at: now) }
-        isActive = true
+        activate()
         let queue = replies.connect(connection.client, isPeer: connection.isPeer)
         if connection.takesPartialReplies {
             replies.connections.find(queue)?.pointee.slowReply = .waiting
         }
         connection.queue = queue
         return queue
+    }
+
+    /// Makes the event loop run the router's turns, which a standalone node does not at first.
+    mutating func activate() {
+        if !isActive { readLease(at: now) }
+        isActive = true
     }
 
     /// Removes a connection, ends its fill leases, and returns the change in buffered bytes.

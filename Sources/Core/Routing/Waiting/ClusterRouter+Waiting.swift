@@ -3,10 +3,6 @@
 internal import Primitives
 
 extension ClusterRouter {
-    /// The interval between held replies, in nanoseconds.
-    ///
-    /// They are released one at a time, because a client may have many requests in flight.
-    private static let throttleSpacing = Interval.microseconds(80)
 
     /// Returns true if a connection is paused for this reason.
     public func isPaused(_ connection: ConnectionNumber, for reason: WaitReason) -> Bool {
@@ -36,6 +32,9 @@ extension ClusterRouter {
 
     /// Ends the waits that have timed out, so that their commands do not wait again.
     mutating func endOverdueWaits() {
+        while let ticket = forwarder.waits.takeThrottled(at: now.instant) {
+            end(.throttle, of: ticket)
+        }
         for pause in forwarder.endOverdueWaits() {
             if pause.reason == .flush { barrier.released.append(pause.connection) }
             guard pause.reason == .table else { continue }
@@ -52,17 +51,7 @@ extension ClusterRouter {
         guard replies.isPeer(connection) else {
             return forwarder.pause(connection, for: .handOff, on: 0)
         }
-        served?.isSlowed = true
-    }
-
-    /// Holds the reply to a forwarded write for at least as long as a local client would pause.
-    mutating func throttle(_ frame: [UInt8], of connection: ConnectionNumber) {
-        let now = now.instant
-        let last = forwarder.waits.held.last?.end ?? now
-        let least = now + (WaitReason.handOff.timeout ?? .zero)
-        let most = now + (WaitReason.throttle.timeout ?? .zero)
-        let turn = last + Self.throttleSpacing
-        forwarder.hold(frame, for: connection, until: min(most, max(least, turn)))
+        served?.needs.isThrottled = true
     }
 
     /// Lowers the limits that pause connections, so that a simulation's few clients reach them.

@@ -15,14 +15,25 @@ struct Waits {
 
     fileprivate(set) var paused: [Pause] = []
     var parked = ParkedCommands()
-    /// The frames for other nodes, in the order of the times at which they are sent.
-    fileprivate(set) var held: [(connection: ConnectionNumber, frame: [UInt8], end: Instant)] = []
+    var replies = HeldReplyTable()
+    private(set) var throttled = WriteThrottle()
     /// A time at or before the earliest deadline.
     fileprivate(set) var nextEnd = Instant.distantFuture
 
     /// Forgets the pauses of a connection that has closed.
     mutating func forgetPauses(of connection: ConnectionNumber) {
         paused.removeAll { $0.connection == connection }
+    }
+
+    /// Makes a held reply wait for its turn.
+    mutating func throttle(_ ticket: HeldReplyTable.Ticket, at now: Instant) {
+        throttled.add(ticket, at: now)
+        nextEnd = min(nextEnd, throttled.nextDeadline)
+    }
+
+    /// Removes and returns the next throttled reply whose turn has come.
+    mutating func takeThrottled(at now: Instant) -> HeldReplyTable.Ticket? {
+        throttled.takeDue(at: now)
     }
 }
 
@@ -128,14 +139,6 @@ extension Forwarder {
             || links.places.contains { $0?.pointee.state.open?.pointee.hasBeside(request) ?? false }
     }
 
-    // MARK: Held replies
-
-    /// Holds the reply to another node's request; `end` must not be before that of any other.
-    mutating func hold(_ frame: [UInt8], for connection: ConnectionNumber, until end: Instant) {
-        waits.held.append((connection, frame, end))
-        waits.nextEnd = min(waits.nextEnd, end)
-    }
-
     // MARK: The timer
 
     /// Ends the waits whose deadline has passed, and returns the pauses among them.
@@ -143,12 +146,7 @@ extension Forwarder {
     /// A write that waits for a delete is left to ``LoopOutages``, which must first owe the delete.
     mutating func endOverdueWaits() -> [Waits.Pause] {
         let now = now
-        let due = waits.held.prefix { $0.end <= now }
-        for (connection, frame, _) in due {
-            frame.withUnsafeBytes { replies.append($0, to: connection) }
-        }
-        waits.held.removeFirst(due.count)
-        var next = waits.held.first?.end ?? .distantFuture
+        var next = waits.throttled.nextDeadline
         for reason in WaitReason.allCases where reason != .delete {
             for late in waits.parked.take(reason, where: { $0.end <= now }) { expire(late) }
             for command in waits.parked[reason] { next = min(next, command.end) }

@@ -1,0 +1,209 @@
+import Placement
+import Primitives
+import Storage
+import Testing
+
+@testable import DataPlane
+
+/// An owner's shard, its backup node's shard, and the messages between them.
+@Suite final class BackupSourceTests {
+    private static let members = ["a", "b"].map { name in
+        let address = NodeAddress(host: name, port: 1)
+        return Member(name: name, client: address, peer: address)
+    }
+
+    private let owner = ShardHarness(slots: 256)
+    private let keeper = ShardHarness(slots: 256)
+    private let plain: Topology
+    private let backedUp: Topology
+    /// Chosen keys of the owner.
+    private let keys: [String]
+
+    init() throws {
+        plain = try Topology(founding: Self.members, ring: RingSettings())
+        let chosen = try #require(try plain.backingUp(adding: [Array("s:".utf8)], removing: []))
+        backedUp = try chosen.reviewingBackups(after: plain)
+        let table = try RoutingTable(backedUp, for: Self.members[0].id)
+        keys = (0..<2_000).map { "s:\($0)" }.filter { key in
+            Array(key.utf8).withUnsafeBytes { table.isOwn(table.route($0.bytes, hash(key))) }
+        }
+        for side in [owner, keeper] { side.shard.adopt(epoch: plain.epoch) }
+    }
+
+    private var source: BackupSource { owner.shard.backups.source }
+
+    private func install(_ topology: Topology, isSettled: Bool = true) throws {
+        for (side, member) in zip([owner, keeper], Self.members) {
+            let table = try RoutingTable(topology, for: member.id)
+            side.shard.install(BackupPlan(table, bootID: member.bootID))
+            side.shard.adopt(epoch: topology.epoch)
+        }
+        if isSettled { _ = owner.shard.backups.source.activate(settled: topology.epoch) }
+    }
+
+    /// Starts the backup, and completes its scan.
+    private func begin() throws {
+        try install(backedUp)
+        settle()
+    }
+
+    /// Returns the owner's next message.
+    private func compose() -> [UInt8]? {
+        var writer = ByteWriter(capacity: 64)
+        let now = owner.now.instant
+        repeat {
+            if owner.shard.composeBackup(of: 1, mayScan: true, at: now, into: &writer) {
+                return Array(writer.unsafeBytes)
+            }
+        } while source.canScan && source.maySend(at: now)
+        return nil
+    }
+
+    /// Has the backup node store a message, and returns its answer.
+    private func store(_ message: [UInt8]) -> HandOffHeader? {
+        let bytes = message.span.bytes
+        guard let header = HandOffHeader(bytes) else { return nil }
+        let (sender, now) = (Self.members[0].id, keeper.now.instant)
+        var reader = HandOffReader(header, written: now)
+        var isStored = keeper.shard.acceptsBackup(header, from: sender)
+        while isStored, reader.next(in: bytes) != .end {
+            isStored = keeper.shard.applyBackup(
+                reader, in: bytes, from: sender, requiredFlush: 0, at: now)
+        }
+        return header.answer(isStored ? .applied : .notReady)
+    }
+
+    @discardableResult
+    private func hear(_ answer: HandOffHeader?) -> Bool {
+        let now = owner.now.instant
+        return answer.map { owner.shard.backups.source.handleReply($0, at: now) } ?? false
+    }
+
+    private func settle() {
+        while let message = compose() { hear(store(message)) }
+    }
+
+    private func set(_ key: String, _ value: String = "x") {
+        #expect(owner.run("set \(key) 0 0 \(value.count)\r\n\(value)\r\n") == "STORED\r\n")
+    }
+
+    private func kept(_ key: String) -> String? {
+        keeper.picture(of: key).map { String(decoding: $0.value, as: UTF8.self) }
+    }
+
+    private func outcome(through change: UInt64) -> BackupSource.Outcome {
+        owner.shard.backups.source.progress(awaitedBy: 0).outcome(through: change)
+    }
+
+    @Test func aChangeIsAwaitedUntilItsMessageIsConfirmed() throws {
+        try begin()
+        set(keys[0])
+        set("unchosen")
+        let change = try #require(source.awaitedChange(of: hash(keys[0])))
+        #expect(source.awaitedChange(of: hash("unchosen")) == nil)
+        let answer = store(try #require(compose()))
+        #expect(outcome(through: change) == .unconfirmed && kept(keys[0]) == "x")
+        #expect(hear(answer) && outcome(through: change) == .confirmed)
+        #expect(source.awaitedChange(of: hash(keys[0])) == nil && kept("unchosen") == nil)
+    }
+
+    @Test func aKeyIsSentOnceWithItsLatestState() throws {
+        try begin()
+        for value in ["1", "2", "3"] { set(keys[0], value) }
+        settle()
+        #expect(kept(keys[0]) == "3" && source.itemCount == 1)
+        _ = owner.run("delete \(keys[0])\r\n")
+        settle()
+        #expect(kept(keys[0]) == nil)
+    }
+
+    @Test func aChangeAfterSendingNeedsAnotherConfirmation() throws {
+        try begin()
+        set(keys[0], "1")
+        let answer = store(try #require(compose()))
+        set(keys[0], "2")
+        #expect(hear(answer) && source.awaitedChange(of: hash(keys[0])) != nil)
+        settle()
+        #expect(kept(keys[0]) == "2" && !source.awaitsConfirmation)
+    }
+
+    @Test func changesGoBeforeTheScan() throws {
+        for key in keys { set(key) }
+        try install(backedUp)
+        set(keys[5], "new")
+        hear(store(try #require(compose())))
+        #expect(keys.compactMap(kept) == ["new"] && source.completedID == nil)
+        settle()
+        #expect(keys.compactMap(kept).count == keys.count && source.completedID == source.id)
+    }
+
+    @Test func anOldItemIsRaisedToItsBoundAndKeepsItsCAS() throws {
+        set(keys[0])
+        try begin()
+        let original = try #require(owner.picture(of: keys[0])).attributes
+        let backup = try #require(keeper.picture(of: keys[0])).attributes
+        #expect(original.version.epoch == plain.epoch && backup.version.epoch == backedUp.epoch)
+        #expect(backup.cas == original.cas)
+    }
+
+    @Test func nothingIsSentUntilTheTableIsSettled() throws {
+        set(keys[0])
+        try install(backedUp, isSettled: false)
+        let isActivated = owner.shard.backups.source.activate(settled: plain.epoch)
+        #expect(!isActivated && source.isChanging && compose() == nil)
+    }
+
+    @Test func aLostMessageOfTheScanIsSentAgain() throws {
+        for key in keys { set(key) }
+        try install(backedUp)
+        hear(store(try #require(compose())))
+        while compose() != nil {}
+        #expect(source.completedID == nil)
+        owner.shard.backups.source.restart()
+        settle()
+        #expect(keys.compactMap(kept).count == keys.count && source.completedID == source.id)
+    }
+
+    @Test func aMessageOfAnEarlierAttemptIsNeitherStoredNorConfirmed() throws {
+        try begin()
+        set(keys[0], "old")
+        let late = try #require(compose())
+        owner.shard.backups.source.restart()
+        set(keys[0], "new")
+        settle()
+        #expect(!hear(store(late)) && kept(keys[0]) == "new")
+    }
+
+    @Test func aRefusedMessageIsSentAgainAfterAPause() throws {
+        try begin()
+        set(keys[0])
+        let message = try #require(compose())
+        #expect(!hear(HandOffHeader(message.span.bytes)?.answer(.notReady)) && compose() == nil)
+        owner.advance(seconds: 0.004)
+        settle()
+        #expect(kept(keys[0]) == "x" && !source.awaitsConfirmation)
+    }
+
+    @Test func aChangeOfAKeyThatHasLeftHasAnUnknownOutcome() throws {
+        try begin()
+        set(keys[0])
+        let change = try #require(source.awaitedChange(of: hash(keys[0])))
+        try install(backedUp.changing(members: [Self.members[1]]).reviewingBackups(after: backedUp))
+        #expect(outcome(through: change) == .unknown && !source.isInUse)
+    }
+
+    @Test func endingTheBackupConfirmsItsChangesAndFreesItsItems() throws {
+        try begin()
+        set(keys[0])
+        settle()
+        set(keys[1])
+        let change = try #require(source.awaitedChange(of: hash(keys[1])))
+        let ended = try #require(try backedUp.backingUp(adding: [], removing: [Array("s:".utf8)]))
+        try install(ended.reviewingBackups(after: backedUp))
+        #expect(outcome(through: change) == .confirmed && kept(keys[0]) == "x")
+        while keeper.shard.backups.isSweeping {
+            keeper.shard.stepBackupSweep(at: keeper.now.instant)
+        }
+        #expect(kept(keys[0]) == nil)
+    }
+}
