@@ -273,7 +273,8 @@ let package = Package(
             "CacheNodeTests",
             [
                 "CacheNode", "NodeControl", "NodeTransport", "Coherence", "Placement", "Primitives",
-                "Routing", "NodeMemory", "MemcacheProtocol", "CLinux", logging,
+                "Routing", "NodeMemory", "MemcacheProtocol", "DataPlane", "Storage", "CLinux",
+                logging,
             ]),
         tests("KilnNodeTests", ["KilnNode"]),
         // Writes a region as a node does. The Python tests of near clients also use it.

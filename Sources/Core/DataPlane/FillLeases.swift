@@ -114,13 +114,6 @@ public struct FillLeases: Sendable {
         /// Creates zeroed counters.
         public init() {}
 
-        /// Adds the counters of `other`.
-        public mutating func add(_ other: Statistics) {
-            granted &+= other.granted
-            timedOut &+= other.timedOut
-            released &+= other.released
-            shielded &+= other.shielded
-        }
     }
 
     /// Creates an empty lease table.

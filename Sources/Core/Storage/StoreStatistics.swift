@@ -25,7 +25,7 @@ public struct StoreStatistics: Equatable, Sendable {
     /// Evicted items that had an expiry.
     public var evictedNonzero: UInt64 = 0
     /// The idle seconds of the most recently evicted item.
-    public var evictedSeconds: UInt32 = 0
+    public var evictedSeconds: UInt64 = 0
     /// Evicted items that were never read.
     public var evictedUnfetched: UInt64 = 0
     /// Evicted items that had a nonzero read count.
@@ -50,45 +50,4 @@ public struct StoreStatistics: Equatable, Sendable {
     /// Creates statistics with all values zero.
     public init() {}
 
-    /// Adds another store's numbers.
-    public mutating func add(_ other: StoreStatistics) {
-        items += other.items
-        liveBytes += other.liveBytes
-        deadBytes += other.deadBytes
-        slots += other.slots
-        heldBytes += other.heldBytes
-        slackBytes += other.slackBytes
-        indexBytes += other.indexBytes
-        pendingBytes += other.pendingBytes
-        totalItems += other.totalItems
-        evictions += other.evictions
-        evictedNonzero += other.evictedNonzero
-        evictedSeconds = max(evictedSeconds, other.evictedSeconds)
-        evictedUnfetched += other.evictedUnfetched
-        evictedActive += other.evictedActive
-        reclaimed += other.reclaimed
-        expiredUnfetched += other.expiredUnfetched
-        chainEvictions += other.chainEvictions
-        merges += other.merges
-        compactions += other.compactions
-        copiedBytes += other.copiedBytes
-        segmentsExpired += other.segmentsExpired
-        outOfMemory += other.outOfMemory
-    }
-
-    /// Subtracts the counters of `base`, leaving the sizes unchanged.
-    public mutating func subtractCounts(of base: StoreStatistics) {
-        totalItems &-= base.totalItems
-        evictions &-= base.evictions
-        evictedNonzero &-= base.evictedNonzero
-        evictedUnfetched &-= base.evictedUnfetched
-        evictedActive &-= base.evictedActive
-        reclaimed &-= base.reclaimed
-        expiredUnfetched &-= base.expiredUnfetched
-        chainEvictions &-= base.chainEvictions
-        merges &-= base.merges
-        compactions &-= base.compactions
-        segmentsExpired &-= base.segmentsExpired
-        outOfMemory &-= base.outOfMemory
-    }
 }

@@ -3,7 +3,7 @@ internal import CIntrinsics
 internal import CLinux
 internal import Glibc
 
-/// The counters of one loop.
+/// The counters of one loop; each has a row in ``Statistic/table``.
 enum LoopCounter: Int, CaseIterable {
     /// Connections open now.
     case currentConnections
@@ -164,7 +164,7 @@ struct LoopCounters: @unchecked Sendable {
 
     /// Resets the counters that track a maximum.
     func resetMaxima() {
-        for counter in [LoopCounter.longestTurn, .longestResent, .indexGrowthPause] {
+        for (counter, kind) in Statistic.loopCounters where kind == .maximum {
             set(counter, to: 0)
         }
     }

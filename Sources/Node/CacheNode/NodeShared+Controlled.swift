@@ -27,31 +27,18 @@ extension NodeShared: ControlledNode {
         // A loop that has not reported yet has empty shards, so it has no flushed items to remove.
         let swept = summaries.map(\.value.sweptFlush).min() ?? .max
         return LoopUpkeep(
-            storedBytes: summaries.reduce(0) { $0 + $1.value.store.liveBytes },
+            storedBytes: summaries.reduce(0) { $0 + $1.value.statistics.store.liveBytes },
             sweptFlush: swept < .max ? swept : nil)
     }
 
     var clusterStatistics: [(String, String)] {
-        let before = baseline.withLock { $0.totals }
-        func count(_ counter: LoopCounter) -> String { "\(total(counter) &- before[counter])" }
-        let longestResent = counters.map { $0[.longestResent] }.max() ?? 0
+        let totals = NodeTotals(publishedBy: self).since(baseline.withLock { $0.totals })
+        var lines = StatisticLines(totals, named: \.clusterName)
         let ratio = OneHopMeter.ratio(
-            keys: total(.clientKeyRate), forwarded: total(.forwardedKeyRate))
-        return [
-            ("forwarded_requests", count(.forwardedRequests)),
-            ("client_keys", count(.clientKeys)), ("forwarded_keys", count(.forwardedKeys)),
-            ("one_hop_percent", "\(Int(((ratio ?? 1) * 100).rounded()))"),
-            ("resent_requests", count(.resentRequests)),
-            ("longest_resent_us", "\((longestResent + 999) / 1_000)"),
-            ("hand_off_bytes", count(.handOffBytes)), ("copy_reads", count(.copyReads)),
-            ("copies", "\(total(.copies))"), ("near_reads", count(.nearReads)),
-            ("held_keys", "\(total(.heldKeys))"), ("copy_rounds", count(.copyRounds)),
-            ("copy_rounds_suspended", count(.copyRoundsSuspended)),
-            ("backups_sent", count(.backupsSent)), ("backups_stored", count(.backupsStored)),
-            ("backup_reads", count(.backupReads)), ("held_replies", "\(total(.heldReplies))"),
-            ("forwarded_reads", count(.forwardedReads)), ("saved_bytes", count(.savedBytes)),
-            ("peer_messages", count(.peerMessages)), ("peer_reports", count(.peerReports)),
-        ]
+            keys: totals[.clientKeyRate], forwarded: totals[.forwardedKeyRate])
+        var all = Array(lines.take(through: "forwarded_keys"))
+        all.append(("one_hop_percent", UInt64(clamping: Int(((ratio ?? 1) * 100).rounded()))))
+        return (all + lines.rest).map { ($0.name, "\($0.value)") }
     }
 
     func send(_ order: LoopOrder, loop: Int) { inboxes[loop].post(.control(order)) }

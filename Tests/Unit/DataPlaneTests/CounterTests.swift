@@ -107,14 +107,4 @@ import Testing
         #expect(harness.counters.getMisses == 1)
     }
 
-    @Test func shardsAddUp() {
-        let harness = ShardHarness()
-        _ = harness.run("set a 0 0 1\r\n1\r\nget a b\r\n")
-        var sum = harness.counters
-        sum.add(harness.counters)
-        #expect(sum.cmdGet == 4)
-        #expect(sum.getHits == 2)
-        #expect(sum.getMisses == 2)
-        #expect(sum.cmdSet == 2)
-    }
 }

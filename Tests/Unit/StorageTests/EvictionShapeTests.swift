@@ -109,10 +109,10 @@ struct EvictionShapeTests {
             shard.store.enqueue(slot)
         }
         for _ in 0..<Store.recyclingsInARow { _ = shard.store.evict(at: bed.clock.now) }
-        let renewed = bed.statistics
+        let renewed = (copiedBytes: bed.total(\.copiedBytes), evictions: bed.total(\.evictions))
         #expect((renewed.copiedBytes == 0 && renewed.evictions == 0) == (isMain && bytes == 1000))
         _ = shard.store.evict(at: bed.clock.now)
-        #expect(bed.statistics.evictions > renewed.evictions, "a put must not wait any longer")
+        #expect(bed.total(\.evictions) > renewed.evictions, "a put must not wait any longer")
         shard.store.checkInvariants(pool: bed.pool)
     }
 

@@ -14,9 +14,8 @@ struct MemoryUseTests {
         for key in 0..<bed.limitBytes * 2 / bytes { bed.set(key, bytes: bytes) }
         #expect(bed.fillPercent >= 85)
         #expect(bed.pool.droppedSlots.load(ordering: .relaxed) == 0)
-        let statistics = bed.statistics
         #expect(
-            statistics.liveBytes + statistics.deadBytes + statistics.slackBytes
+            bed.total(\.liveBytes) + bed.total(\.deadBytes) + bed.total(\.slackBytes)
                 == bed.pool.usedSlots * bed.pool.geometry.slotBytes)
     }
 
@@ -57,7 +56,7 @@ struct MemoryUseTests {
         bed.clock.advance(seconds: 20)
         for _ in 0..<50 { bed.maintain() }
         for key in 10_000..<11_200 { bed.set(key, bytes: 1000, seconds: 10_000) }
-        #expect(bed.statistics.evictions == 0 && bed.statistics.compactions > 0)
+        #expect(bed.total(\.evictions) == 0 && bed.total(\.compactions) > 0)
     }
 
     @Test("the open segments of times to live that are no longer used are freed")
@@ -73,7 +72,7 @@ struct MemoryUseTests {
     private func tinyItems() -> WorkloadBed {
         let bed = WorkloadBed(limitBytes: 2 << 20)
         for key in 0..<60_000 { bed.set(key, bytes: 0) }
-        #expect(bed.statistics.indexBytes > bed.limitBytes / 4)
+        #expect(bed.total(\.indexBytes) > bed.limitBytes / 4)
         return bed
     }
 
@@ -81,7 +80,7 @@ struct MemoryUseTests {
     func indexShrinks() {
         let bed = tinyItems()
         for key in 100_000..<101_000 { bed.set(key, bytes: 10_000) }
-        #expect(bed.statistics.indexBytes < 80 << 10)
+        #expect(bed.total(\.indexBytes) < 80 << 10)
         #expect(bed.fillPercent >= 85)
         bed.shards[0].store.checkInvariants(pool: bed.pool)
     }

@@ -100,12 +100,13 @@ final class WorkloadBed {
         return misses * 100 / reads
     }
 
-    var statistics: StoreStatistics {
-        shards.reduce(into: StoreStatistics()) { $0.add($1.store.statistics) }
+    /// Returns the sum of a statistic over all shards.
+    func total<Value: AdditiveArithmetic>(_ field: KeyPath<StoreStatistics, Value>) -> Value {
+        shards.reduce(.zero) { $0 + $1.store.statistics[keyPath: field] }
     }
 
     /// The percentage of the memory limit that items take.
-    var fillPercent: Int { statistics.liveBytes * 100 / limitBytes }
+    var fillPercent: Int { total(\.liveBytes) * 100 / limitBytes }
 
     var level: Double { shards[0].store.balance.level }
 }

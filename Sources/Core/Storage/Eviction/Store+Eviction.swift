@@ -199,7 +199,7 @@ extension Store {
         endSnapshot(of: layout)
         counts.evictions &+= 1
         if layout.expiry != .never { counts.evictedNonzero &+= 1 }
-        if let now { counts.evictedSeconds = Self.second(now) &- layout.accessSecond }
+        if let now { counts.evictedSeconds = UInt64(Self.second(now) &- layout.accessSecond) }
         if !layout.wasFetched { counts.evictedUnfetched &+= 1 }
         if frequency > 0 { counts.evictedActive &+= 1 }
         evictedKeys.offer(layout.key)

@@ -13,17 +13,17 @@ internal import Synchronization
 extension ServerAnswer {
     mutating func appendGeneralStatistics() {
         let totals = shared.totals
+        var lines = StatisticLines(totals, named: \.name)
         appendProcess()
-        appendConnections(totals)
-        appendCommands(totals.shards, totals)
-        appendNode(totals)
+        appendClients(totals, &lines)
+        appendNode(totals, &lines)
         appendCrawlerAndLog(totals)
-        appendItems(totals.store)
+        appendItems(totals.store, &lines)
         let reset = shared.baseline.withLock { $0.flash }
         for (name, value) in FlashReport(of: shared)?.statistics(since: reset) ?? [] {
             text.appendStatistic(name, value)
         }
-        appendOwn(totals)
+        appendOwn(totals.store, &lines)
         text.append(ReplyText.end)
     }
 
@@ -45,56 +45,35 @@ extension ServerAnswer {
             microseconds: Int(usage.ru_stime.tv_usec))
     }
 
-    private mutating func appendConnections(_ totals: NodeTotals) {
+    private mutating func appendClients(_ totals: NodeTotals, _ lines: inout StatisticLines) {
         text.appendStatistic("max_connections", shared.connectionLimit)
-        text.appendStatistic("curr_connections", totals[.currentConnections])
-        text.appendStatistic("total_connections", totals[.totalConnections])
-        text.appendStatistic("rejected_connections", totals[.rejectedConnections])
+        text.appendStatistics(lines.take(through: "rejected_connections"))
         text.appendStatistic("connection_structures", totals[.currentConnections])
         text.appendStatistic(
             "reserved_fds", CacheNodeMain.reservedDescriptors(shared.configuration))
-    }
-
-    private mutating func appendCommands(_ shards: ShardCounters, _ totals: NodeTotals) {
-        let counts: [(StaticString, UInt64)] = [
-            ("cmd_get", shards.cmdGet), ("cmd_set", shards.cmdSet),
-            ("cmd_flush", totals[.flushCommands]), ("cmd_touch", shards.cmdTouch),
-            ("cmd_meta", shards.cmdMeta), ("get_hits", shards.getHits),
-            ("get_misses", shards.getMisses), ("get_expired", shards.getExpired),
-            ("get_flushed", shards.getFlushed), ("delete_misses", shards.deleteMisses),
-            ("delete_hits", shards.deleteHits), ("incr_misses", shards.incrMisses),
-            ("incr_hits", shards.incrHits), ("decr_misses", shards.decrMisses),
-            ("decr_hits", shards.decrHits), ("cas_misses", shards.casMisses),
-            ("cas_hits", shards.casHits), ("cas_badval", shards.casBadval),
-            ("touch_hits", shards.touchHits), ("touch_misses", shards.touchMisses),
-            ("store_too_large", shards.storeTooLarge), ("store_no_memory", shards.storeNoMemory),
-            ("auth_cmds", totals[.authCommands]), ("auth_errors", totals[.authErrors]),
-        ]
-        for (name, value) in counts { text.appendStatistic(name, value) }
-    }
-
-    private mutating func appendNode(_ totals: NodeTotals) {
+        text.appendStatistics(lines.take(through: "auth_errors"))
+        let idleKicks = lines.take(through: "idle_kicks")
         if shared.live.idleTimeoutSeconds.load(ordering: .relaxed) > 0 {
-            text.appendStatistic("idle_kicks", totals[.idleKicks])
+            text.appendStatistics(idleKicks)
         }
-        if let tls = shared.tls {
-            text.appendStatistic("ssl_handshake_errors", totals[.handshakeErrors])
-            let age = now.instant.nanoseconds - tls.since.nanoseconds
-            text.appendStatistic(
-                "time_since_server_cert_refresh", UInt64(max(0, age) / 1_000_000_000))
-        }
-        text.appendStatistic("bytes_read", totals[.bytesRead])
-        text.appendStatistic("bytes_written", totals[.bytesWritten])
+        let handshakeErrors = lines.take(through: "ssl_handshake_errors")
+        guard let tls = shared.tls else { return }
+        text.appendStatistics(handshakeErrors)
+        let age = now.instant - tls.since
+        text.appendStatistic("time_since_server_cert_refresh", Int(age.wholeSeconds))
+    }
+
+    private mutating func appendNode(_ totals: NodeTotals, _ lines: inout StatisticLines) {
+        text.appendStatistics(lines.take(through: "bytes_written"))
         text.appendStatistic("limit_maxbytes", shared.shards.pool.limitBytes)
         text.appendStatistic("accepting_conns", totals[.acceptsPaused] == 0 ? 1 : 0)
-        text.appendStatistic("listen_disabled_num", totals[.acceptPauses])
-        text.appendStatistic("time_in_listen_disabled_us", totals[.acceptPausedMicroseconds])
+        text.appendStatistics(lines.take(through: "time_in_listen_disabled_us"))
         text.appendStatistic("threads", shared.configuration.threads)
-        text.appendStatistic("conn_yields", totals[.connectionYields])
-        let buckets = max(1, totals.indexBuckets)
+        text.appendStatistics(lines.take(through: "conn_yields"))
+        let buckets = max(1, totals.shards.indexBuckets)
         text.appendStatistic(
             "hash_power_level", Int.bitWidth - 1 - buckets.leadingZeroBitCount)
-        text.appendStatistic("hash_bytes", totals.store.indexBytes)
+        text.appendStatistics(lines.take(through: "hash_bytes"))
         // Indexes grow one bucket at a time, so there is no expansion phase.
         text.appendStatistic("hash_is_expanding", 0)
     }
@@ -104,7 +83,7 @@ extension ServerAnswer {
         text.appendStatistic(
             "lru_crawler_starts", shared.crawler.starts.load(ordering: .relaxed))
         let watchers = shared.watchers
-        let dropped = watchers.dropped.load(ordering: .relaxed) &+ totals.eventsDropped
+        let dropped = watchers.dropped.load(ordering: .relaxed) &+ totals.shards.eventsDropped
         text.appendStatistic("log_worker_dropped", dropped)
         text.appendStatistic("log_worker_written", watchers.written.load(ordering: .relaxed))
         text.appendStatistic(
@@ -113,45 +92,21 @@ extension ServerAnswer {
         text.appendStatistic("log_watchers", watchers.count)
     }
 
-    private mutating func appendItems(_ store: StoreStatistics) {
-        text.appendStatistic("bytes", store.liveBytes)
-        text.appendStatistic("curr_items", store.items)
-        let counts: [(StaticString, UInt64)] = [
-            ("total_items", store.totalItems), ("expired_unfetched", store.expiredUnfetched),
-            ("evicted_unfetched", store.evictedUnfetched), ("evicted_active", store.evictedActive),
-            ("evictions", store.evictions), ("reclaimed", store.reclaimed),
-            ("crawler_reclaimed", store.reclaimed),
-            ("crawler_items_checked", shared.crawler.itemsChecked.load(ordering: .relaxed)),
-            ("direct_reclaims", store.merges),
-        ]
-        for (name, value) in counts { text.appendStatistic(name, value) }
+    private mutating func appendItems(_ store: StoreStatistics, _ lines: inout StatisticLines) {
+        text.appendStatistics(lines.take(through: "reclaimed"))
+        text.appendStatistic("crawler_reclaimed", store.reclaimed)
+        text.appendStatistic(
+            "crawler_items_checked", shared.crawler.itemsChecked.load(ordering: .relaxed))
+        text.appendStatistic("direct_reclaims", store.merges)
     }
 
-    private mutating func appendOwn(_ totals: NodeTotals) {
-        let store = totals.store
+    private mutating func appendOwn(_ store: StoreStatistics, _ lines: inout StatisticLines) {
         text.appendStatistic("kiln_version", text: KilnVersion.current)
-        let sizes: [(StaticString, Int)] = [
-            ("kiln_shards", shared.shards.access.count),
-            ("kiln_segment_bytes", shared.shards.segmentBytes),
-            ("kiln_segments", shared.shards.segmentCount(store)),
-            ("kiln_dead_bytes", store.deadBytes), ("kiln_slack_bytes", store.slackBytes),
-            ("kiln_gap_bytes", shared.shards.pool.gapBytes),
-            ("kiln_pending_bytes", store.pendingBytes),
-        ]
-        for (name, value) in sizes { text.appendStatistic(name, value) }
-        let counts: [(StaticString, UInt64)] = [
-            ("kiln_buffer_bytes", totals[.bufferBytes]), ("kiln_merges", store.merges),
-            ("kiln_compactions", store.compactions),
-            ("kiln_segments_expired", store.segmentsExpired),
-            ("kiln_chain_evictions", store.chainEvictions),
-            ("kiln_protocol_errors", totals[.protocolErrors]),
-            ("kiln_blocked_connections", totals[.blockedConnections]),
-            ("kiln_turns", totals[.turns]), ("kiln_keys", totals[.keys]),
-            ("kiln_lock_free_reads", totals[.lockFreeReads]),
-            ("kiln_longest_turn_us", (totals[.longestTurn] + 999) / 1000),
-            // No `kiln_` prefix: scripts that measure index growth look for this exact name.
-            ("index_growth_pause_max_us", (totals[.indexGrowthPause] + 999) / 1000),
-        ]
-        for (name, value) in counts { text.appendStatistic(name, value) }
+        text.appendStatistic("kiln_shards", shared.shards.access.count)
+        text.appendStatistic("kiln_segment_bytes", shared.shards.segmentBytes)
+        text.appendStatistic("kiln_segments", shared.shards.segmentCount(store))
+        text.appendStatistics(lines.take(through: "kiln_slack_bytes"))
+        text.appendStatistic("kiln_gap_bytes", shared.shards.pool.gapBytes)
+        text.appendStatistics(lines.rest)
     }
 }

@@ -24,14 +24,14 @@ extension ServerAnswer {
             ("age_hot", 0), ("age_warm", 0), ("age", UInt64(oldestSeconds())),
             ("mem_requested", UInt64(max(0, store.liveBytes))), ("evicted", store.evictions),
             ("evicted_nonzero", store.evictedNonzero),
-            ("evicted_time", UInt64(store.evictedSeconds)), ("outofmemory", store.outOfMemory),
+            ("evicted_time", store.evictedSeconds), ("outofmemory", store.outOfMemory),
             ("tailrepairs", 0), ("reclaimed", store.reclaimed),
             ("expired_unfetched", store.expiredUnfetched),
             ("evicted_unfetched", store.evictedUnfetched),
             ("evicted_active", store.evictedActive), ("crawler_reclaimed", store.reclaimed),
             ("crawler_items_checked", shared.crawler.itemsChecked.load(ordering: .relaxed)),
             ("direct_reclaims", store.merges), ("hits_to_hot", 0), ("hits_to_warm", 0),
-            ("hits_to_cold", totals.shards.getHits), ("hits_to_temp", 0),
+            ("hits_to_cold", totals.commands.getHits), ("hits_to_temp", 0),
         ]
         for (name, value) in values {
             text.appendClassStatistic(name, value, group: "items:")
@@ -51,7 +51,7 @@ extension ServerAnswer {
 
     mutating func appendSlabStatistics() {
         let totals = shared.totals
-        let (store, shards) = (totals.store, totals.shards)
+        let (store, shards) = (totals.store, totals.commands)
         let held = store.heldBytes
         if store.slots > 0 {
             let mean =

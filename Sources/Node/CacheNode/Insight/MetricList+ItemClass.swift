@@ -7,7 +7,7 @@ extension MetricList {
     mutating func addItemClass(_ shared: NodeShared, _ totals: NodeTotals) {
         addItemQueue(shared, totals)
         addPages(shared, totals.store)
-        let shards = totals.shards
+        let shards = totals.commands
         let hits: [(String, String, UInt64)] = [
             ("get", "hit", shards.getHits), ("delete", "hit", shards.deleteHits),
             ("incr", "hit", shards.incrHits), ("decr", "hit", shards.decrHits),

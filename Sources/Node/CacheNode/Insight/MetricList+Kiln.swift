@@ -1,9 +1,12 @@
 // Kiln's own per-node metrics: data path, memory, hot keys, copies and forwarding.
+internal import Coherence
 internal import DataPlane
 internal import HotKeys
 internal import NodeMemory
 internal import NodeTransport
 internal import NodeViews
+internal import Placement
+internal import Primitives
 internal import Storage
 internal import Synchronization
 
@@ -22,39 +25,27 @@ extension MetricList {
         addLoops(shared, totals)
         addMemory(totals, gapBytes: shared.shards.pool.gapBytes)
         addHotKeys(shared)
-        addCopies(totals)
-        addNear(shared, totals)
-        addForwards(totals)
-        addFills(totals)
+        addStatistics(
+            totals, .loop(.copies), .loop(.heldKeys), .loop(.copyReads), .loop(.lockFreeReads),
+            .loop(.nearReads), .loop(.copyRounds), .loop(.copyRoundsSuspended))
+        addStatistics(
+            totals, .loop(.forwardedReads), .loop(.savedBytes), .loop(.nearFetches),
+            .loop(.nearFetchesRefused), .loop(.nearInvalidations), .loop(.nearHeldKeys),
+            .loop(.directoryBytes), .loop(.copiesUnprofitable))
+        addWaits(shared)
+        addStatistics(
+            totals, .loop(.ownerAnswered), .loop(.clientKeys), .loop(.forwardedKeys),
+            .loop(.resentRequests), .loop(.backupsSent), .loop(.backupReads), .loop(.heldReplies))
+        addOtherStatistics(totals)
         addUsage(shared)
         addLatencies(shared)
     }
 
     private mutating func addLoops(_ shared: NodeShared, _ totals: NodeTotals) {
-        counter("kiln_keys_total", "Keys looked up or changed on this node.", totals[.keys])
-        counter("kiln_loop_turns_total", "Iterations of the event loops.", totals[.turns])
-        counter(
-            "kiln_protocol_errors_total", "Commands rejected with a protocol error.",
-            totals[.protocolErrors])
-        counter(
-            "kiln_idle_connections_closed_total", "Connections closed for being idle.",
-            totals[.idleKicks])
-        counter(
-            "kiln_clients_given_up_total",
-            "Connections closed for an unfinished command, unread replies or too many errors.",
-            totals[.clientsGivenUp])
-        counter(
-            "kiln_tls_handshakes_total", "Successful client TLS handshakes.", totals[.handshakes])
-        counter(
-            "kiln_tls_handshake_errors_total", "Failed client TLS handshakes.",
-            totals[.handshakeErrors])
-        counter(
-            "kiln_logins_total", "Client login attempts.",
-            totals[.authCommands])
-        counter("kiln_login_errors_total", "Failed client logins.", totals[.authErrors])
-        gauge(
-            "kiln_blocked_connections", "Connections whose clients do not read their replies.",
-            totals[.blockedConnections])
+        addStatistics(
+            totals, .loop(.keys), .loop(.turns), .loop(.protocolErrors), .loop(.idleKicks),
+            .loop(.clientsGivenUp), .loop(.handshakes), .loop(.handshakeErrors),
+            .loop(.authCommands), .loop(.authErrors), .loop(.blockedConnections))
         let busy = shared.hotKeys.current.latest.loops
         guard !busy.isEmpty else { return }
         add(
@@ -73,9 +64,7 @@ extension MetricList {
                 ("uploads", store.pendingBytes), ("buffers", Int(clamping: totals[.bufferBytes])),
                 ("slack", store.slackBytes), ("gaps", gapBytes),
             ])
-        counter("kiln_merges_total", "Segment merges to free memory.", store.merges)
-        counter(
-            "kiln_compactions_total", "Merges that evicted no live items.", store.compactions)
+        addStatistics(totals, .shard(\.store.merges), .shard(\.store.compactions))
     }
 
     private mutating func addHotKeys(_ shared: NodeShared) {
@@ -93,84 +82,24 @@ extension MetricList {
             state.latest.samplingPeriod)
     }
 
-    private mutating func addCopies(_ totals: NodeTotals) {
-        gauge("kiln_copies", "Copies of other nodes' keys held by this node.", totals[.copies])
-        gauge(
-            "kiln_copied_keys", "This node's keys that have copies on other nodes.",
-            totals[.heldKeys])
-        counter(
-            "kiln_copy_reads_total", "Reads served from this node's copies.", totals[.copyReads])
-        counter(
-            "kiln_lock_free_reads_total",
-            "Reads that threads served from their own copies of hot keys.",
-            totals[.lockFreeReads])
-        counter(
-            "kiln_near_reads_total",
-            "Reads that local programs served from memory shared with the node.",
-            totals[.nearReads])
-        counter(
-            "kiln_copy_rounds_total", "Times a key's copies were invalidated before a write.",
-            totals[.copyRounds])
-        counter(
-            "kiln_copy_rounds_suspended_total",
-            "Invalidation rounds that waited for a read lease to expire.",
-            totals[.copyRoundsSuspended])
-    }
-
-    private mutating func addFills(_ totals: NodeTotals) {
-        let fills = totals.fills
-        counter(
-            "kiln_fill_leases_total", "Fill leases granted for missing keys.",
-            fills.granted)
+    /// Adds a series for each holder that is a member now.
+    private mutating func addWaits(_ shared: NodeShared) {
+        guard let topology = shared.topology, let coherence = shared.coherence else { return }
+        // A restarted node has a new ID, and may be listed next to its previous process.
+        var sums: [String: (count: Double, seconds: Double)] = [:]
+        for waits in coherence.sessions.withLock({ $0.waits }) {
+            guard let member = topology.memberIndex(of: waits.holder) else { continue }
+            let name = topology.members[member].name
+            sums[name, default: (0, 0)].count += Double(waits.invalidations)
+            sums[name, default: (0, 0)].seconds += Double(waits.nanoseconds) / 1e9
+        }
+        guard !sums.isEmpty else { return }
+        let holders = sums.sorted { $0.key < $1.key }
         add(
-            "kiln_fill_leases_lost_total",
-            "Fill leases that timed out or lost their connection before a value was stored.",
-            .counter, by: "reason", [("timeout", fills.timedOut), ("closed", fills.released)])
-        counter(
-            "kiln_fills_shielded_total",
-            "Misses delayed to protect the origin because too many fills were in flight.",
-            fills.shielded)
-    }
-
-    private mutating func addForwards(_ totals: NodeTotals) {
-        let counts: [(path: CommandPath, result: String, counter: LoopCounter)] = [
-            (.owner, "answered", .ownerAnswered), (.owner, "refused", .ownerRefused),
-            (.owner, "unanswered", .ownerSilent), (.holder, "answered", .holderAnswered),
-            (.holder, "refused", .holderRefused), (.holder, "unanswered", .holderSilent),
-        ]
+            "kiln_write_waits_total", "Writes that waited for a holder to invalidate its copy.",
+            .counter, holders.map { ([("holder", $0.key)], $0.value.count) })
         add(
-            "kiln_forwards_total",
-            "Client requests forwarded to other nodes, by destination (the key's owner or a node"
-                + " with a copy) and result.", .counter,
-            counts.map {
-                ([("path", $0.path.word), ("result", $0.result)], Double(totals[$0.counter]))
-            })
-        counter(
-            "kiln_client_keys_total", "Keys that clients of this cluster node asked for.",
-            totals[.clientKeys])
-        counter(
-            "kiln_forwarded_keys_total",
-            "Client keys that were sent to another node. The rest took one hop.",
-            totals[.forwardedKeys])
-        counter(
-            "kiln_forwards_resent_total", "Requests resent after a routing table change.",
-            totals[.resentRequests])
-        add(
-            "kiln_backup_items_total", "States of keys that were sent or stored as backups.",
-            .counter, by: "side",
-            [("sent", totals[.backupsSent]), ("stored", totals[.backupsStored])])
-        counter(
-            "kiln_backup_reads_total", "Reads that came to this node in place of a lost owner.",
-            totals[.backupReads])
-        gauge(
-            "kiln_backup_held_replies", "Replies that wait for the backup node's confirmation.",
-            totals[.heldReplies])
-        counter(
-            "kiln_handoff_bytes_total", "Bytes sent to hand-off targets, including items.",
-            totals[.handOffBytes])
-        counter(
-            "kiln_handoff_kept_items_total",
-            "Items still usable when this node regained ownership of their keys.",
-            totals.keptItems)
+            "kiln_write_wait_seconds_total", "Time that those writes waited for the holder.",
+            .counter, holders.map { ([("holder", $0.key)], $0.value.seconds) })
     }
 }

@@ -46,35 +46,21 @@ extension MetricList {
     }
 
     private mutating func addConnections(_ shared: NodeShared, _ totals: NodeTotals) {
-        gauge(
-            "memcached_current_connections", "Client connections open now.",
-            totals[.currentConnections])
+        addStatistics(totals, .loop(.currentConnections))
         gauge(
             "memcached_max_connections", "Client connections allowed at once.",
             shared.connectionLimit)
-        counter(
-            "memcached_connections_total", "Client connections ever opened.",
-            totals[.totalConnections])
-        counter(
-            "memcached_connections_rejected_total", "Connections refused at the limit.",
-            totals[.rejectedConnections])
-        counter(
-            "memcached_connections_yielded_total",
-            "Times a connection yielded so that others could run.",
-            totals[.connectionYields])
-        counter(
-            "memcached_connections_listener_disabled_total",
-            "Times the server ran out of file descriptors and stopped accepting connections.",
-            totals[.acceptPauses])
+        addStatistics(
+            totals, .loop(.totalConnections), .loop(.rejectedConnections), .loop(.connectionYields),
+            .loop(.acceptPauses))
         gauge(
             "memcached_accepting_connections", "Whether connections are accepted.",
             totals[.acceptsPaused] == 0 ? 1 : 0)
-        counter("memcached_read_bytes_total", "Bytes from clients.", totals[.bytesRead])
-        counter("memcached_written_bytes_total", "Bytes to clients.", totals[.bytesWritten])
+        addStatistics(totals, .loop(.bytesRead), .loop(.bytesWritten))
     }
 
     private mutating func addCommands(_ totals: NodeTotals) {
-        let shards = totals.shards
+        let shards = totals.commands
         // `cmd_set` includes compare-and-swap commands.
         let swaps = shards.casHits &+ shards.casMisses &+ shards.casBadval
         let counts: [(command: String, status: String, UInt64)] = [
@@ -94,31 +80,17 @@ extension MetricList {
     }
 
     private mutating func addItems(_ shared: NodeShared, _ totals: NodeTotals) {
-        let (store, shards) = (totals.store, totals.shards)
-        gauge("memcached_current_bytes", "Bytes of the items stored now.", store.liveBytes)
+        addStatistics(totals, .shard(\.store.liveBytes))
         gauge(
             "memcached_limit_bytes", "Bytes this server may use for storage.",
             shared.shards.pool.limitBytes)
-        gauge(
-            "memcached_malloced_bytes", "Bytes of allocated segments.",
-            store.heldBytes)
-        gauge("memcached_current_items", "Items stored now.", store.items)
-        counter("memcached_items_total", "Items ever stored.", store.totalItems)
-        counter(
-            "memcached_items_evicted_total", "Unexpired items evicted to free memory.",
-            store.evictions)
-        counter(
-            "memcached_items_reclaimed_total", "Expired items whose memory was reclaimed.",
-            store.reclaimed)
-        counter(
-            "memcached_item_too_large_total", "Values refused because of their size.",
-            shards.storeTooLarge)
-        counter(
-            "memcached_item_no_memory_total", "Values refused for lack of memory.",
-            shards.storeNoMemory)
+        addStatistics(
+            totals, .shard(\.store.heldBytes), .shard(\.store.items), .shard(\.store.totalItems),
+            .shard(\.store.evictions), .shard(\.store.reclaimed), .shard(\.commands.storeTooLarge),
+            .shard(\.commands.storeNoMemory))
         counter(
             "memcached_direct_reclaims_total", "Times a write had to free memory itself.",
-            store.merges)
+            totals.store.merges)
     }
 
     private mutating func addCrawler(_ shared: NodeShared, _ totals: NodeTotals) {

@@ -108,7 +108,7 @@ private struct Moment {
         func rate(_ count: (NodeTotals) -> UInt64) -> Double {
             Double(count(totals) &- min(count(totals), count(former.totals))) / seconds
         }
-        let (hits, misses) = (rate(\.shards.getHits), rate(\.shards.getMisses))
+        let (hits, misses) = (rate(\.commands.getHits), rate(\.commands.getMisses))
         var json = JSONLine()
         json.add("keys_per_s", rate { $0[.keys] })
         json.add("ops_per_s", optional: operations)
@@ -121,9 +121,10 @@ private struct Moment {
         json.add("protocol_errors_per_s", rate { $0[.protocolErrors] })
         json.add("evictions_per_s", rate(\.store.evictions))
         json.add("items_bytes", totals.store.liveBytes)
-        json.add("fill_leases_per_s", rate(\.fills.granted))
-        json.add("fill_leases_lost_per_s", rate { $0.fills.timedOut &+ $0.fills.released })
-        json.add("fills_held_back_per_s", rate(\.fills.shielded))
+        json.add("fill_leases_per_s", rate(\.shards.fills.granted))
+        json.add(
+            "fill_leases_lost_per_s", rate { $0.shards.fills.timedOut &+ $0.shards.fills.released })
+        json.add("fills_held_back_per_s", rate(\.shards.fills.shielded))
         return json
     }
 

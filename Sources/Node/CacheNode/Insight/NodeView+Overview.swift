@@ -77,7 +77,7 @@ extension NodeView {
 
     /// Returns the counters since the node started, from which the caller can compute rates.
     private func counts(_ totals: NodeTotals) -> JSONLine {
-        let shards = totals.shards
+        let shards = totals.commands
         let answered = totals[.ownerAnswered] &+ totals[.holderAnswered]
         let counts: [(String, UInt64)] = [
             ("reads", shards.cmdGet &+ totals[.copyReads]), ("hits", shards.getHits),

@@ -8,53 +8,45 @@ internal import Storage
 struct NodeTotals: Sendable {
     /// The loop counters, indexed by ``LoopCounter``.
     var loops = [UInt64](repeating: 0, count: LoopCounter.allCases.count)
-    var shards = ShardCounters()
-    var store = StoreStatistics()
-    /// Events dropped because a shard's event log was full.
-    var eventsDropped: UInt64 = 0
-    /// The total number of buckets in all shards' hash indexes.
-    var indexBuckets = 0
-    /// Counters of fill leases, since the start.
-    var fills = FillLeases.Statistics()
-    /// Items that were kept and reused after this node regained ownership of their keys.
-    var keptItems: UInt64 = 0
+    var shards = ShardStatistics()
+
+    var commands: ShardCounters { shards.commands }
+    var store: StoreStatistics { shards.store }
 
     subscript(_ counter: LoopCounter) -> UInt64 { loops[counter.rawValue] }
+
+    /// The value that `stats` and the metrics show for a statistic.
+    subscript(_ statistic: Statistic) -> UInt64 {
+        let word =
+            switch statistic.source {
+            case .loop(let counter): self[counter]
+            case .shardWord(let offset): shards.word(at: offset)
+            }
+        // A gauge can briefly be negative.
+        if statistic.kind == .gauge, Int64(bitPattern: word) < 0 { return 0 }
+        return statistic.isNanoseconds ? (word + 999) / 1_000 : word
+    }
 
     /// Sums the current statistics; call this only on an event loop.
     init(of shared: NodeShared) {
         addLoops(of: shared)
         for shard in 0..<shared.shards.access.count {
-            add(shared.shards.access.withShard(shard) { ShardSummary(of: &$0) })
+            shards.add(shared.shards.access.withShard(shard) { ShardStatistics(of: &$0) })
         }
     }
 
     /// Sums the values that the loops published at their last tick; safe on any thread.
     init(publishedBy shared: NodeShared) {
         addLoops(of: shared)
-        for summary in shared.summaries { add(summary.value) }
+        for summary in shared.summaries { shards.add(summary.value.statistics) }
     }
 
     private mutating func addLoops(of shared: NodeShared) {
-        for counter in LoopCounter.allCases {
-            for loop in shared.counters {
-                let value = loop[counter]
-                loops[counter.rawValue] =
-                    counter.isMaximum
-                    ? max(loops[counter.rawValue], value) : loops[counter.rawValue] &+ value
-            }
+        for (counter, kind) in Statistic.loopCounters {
+            loops[counter.rawValue] = shared.counters.reduce(0) { kind.combining($0, $1[counter]) }
         }
-        shards.addReads(
+        shards.commands.addReads(
             hits: self[.lockFreeReads] &+ self[.regionHits], misses: self[.regionMisses])
-    }
-
-    private mutating func add(_ part: ShardSummary) {
-        shards.add(part.counters)
-        store.add(part.store)
-        eventsDropped &+= part.eventsDropped
-        indexBuckets += part.indexBuckets
-        fills.add(part.fills)
-        keptItems &+= part.keptItems
     }
 
     /// Creates zero totals.
@@ -63,32 +55,13 @@ struct NodeTotals: Sendable {
     /// Returns the totals with the counters of `base` subtracted; gauges are unchanged.
     func since(_ base: NodeTotals) -> NodeTotals {
         var result = self
-        for counter in LoopCounter.allCases where counter.isCount {
+        for (counter, kind) in Statistic.loopCounters where kind == .counter {
             result.loops[counter.rawValue] &-= base.loops[counter.rawValue]
         }
-        result.shards.subtract(base.shards)
-        result.store.subtractCounts(of: base.store)
-        result.eventsDropped &-= base.eventsDropped
+        result.shards.merge(base.shards) { kind, now, before in
+            kind == .counter ? now &- before : now
+        }
         return result
-    }
-}
-
-extension LoopCounter {
-    /// True if the node's value is the maximum over the loops instead of the sum.
-    var isMaximum: Bool {
-        switch self {
-        case .longestTurn, .longestResent, .indexGrowthPause: true
-        default: false
-        }
-    }
-
-    /// True if this is a monotonic counter, which `stats reset` restarts from zero.
-    var isCount: Bool {
-        switch self {
-        case .currentConnections, .blockedConnections, .bufferBytes, .acceptsPaused: false
-        case .clientKeyRate, .forwardedKeyRate, .encryptedWriters: false
-        default: !isMaximum
-        }
     }
 }
 

@@ -8,49 +8,16 @@ internal import Synchronization
 
 /// The counters and sizes of one shard, or of several.
 struct ShardSummary: Sendable {
-    var counters = ShardCounters()
-    var store = StoreStatistics()
-    /// Events dropped because a shard's event log was full.
-    var eventsDropped: UInt64 = 0
-    /// The total number of hash index buckets.
-    var indexBuckets = 0
+    var statistics = ShardStatistics()
     /// Seconds since the last access of the oldest item, as of ``agedAt``.
     var oldestSeconds = 0
     /// The time of the last search for the oldest item, in seconds of the node's clock.
     var agedAt: Int64?
     /// The evictions of recently used items, and the period in which that count was last halved.
     var youngEvictions: (count: UInt64, period: Int64) = (0, 0)
-    /// Counters of fill leases.
-    var fills = FillLeases.Statistics()
-    /// Items that were kept and reused after this node regained ownership of their keys.
-    var keptItems: UInt64 = 0
     /// The sequence number up to which all prefix flushes have had their items removed.
     var sweptFlush = UInt64.max
 
-    /// Creates an empty summary.
-    init() {}
-
-    /// Summarizes one shard.
-    init(of shard: inout ShardInstance) {
-        counters = shard.counters
-        store = shard.store.statistics
-        eventsDropped = shard.events.dropped
-        indexBuckets = shard.store.bucketCount
-        fills = shard.fills.statistics
-        keptItems = shard.keptItems
-        sweptFlush = shard.sweptFlush
-    }
-
-    mutating func add(_ other: ShardSummary) {
-        counters.add(other.counters)
-        store.add(other.store)
-        eventsDropped &+= other.eventsDropped
-        indexBuckets += other.indexBuckets
-        oldestSeconds = max(oldestSeconds, other.oldestSeconds)
-        fills.add(other.fills)
-        keptItems &+= other.keptItems
-        sweptFlush = min(sweptFlush, other.sweptFlush)
-    }
 }
 
 /// A thread-safe copy of the statistics of one event loop's shards, updated on every tick.
@@ -68,7 +35,7 @@ extension NodeShared {
     /// items.
     private static let agingSeconds: Int64 = 10
     /// The idle time below which an evicted item counts as young.
-    static let youngSeconds: UInt32 = 300
+    static let youngSeconds: UInt64 = 300
     private static let halfLifeSeconds: Int64 = 5
 
     /// Publishes the statistics of the shards that a loop maintains.
@@ -80,14 +47,18 @@ extension NodeShared {
         summary.agedAt = isAging ? second : former.agedAt
         summary.oldestSeconds = isAging ? 0 : former.oldestSeconds
         shards.access.forEach(of: loop, among: configuration.threads) { shard in
-            var part = ShardSummary(of: &shard)
-            if isAging { part.oldestSeconds = shard.store.oldestSeconds(at: now) }
-            summary.add(part)
+            summary.statistics.add(ShardStatistics(of: &shard))
+            summary.sweptFlush = min(summary.sweptFlush, shard.sweptFlush)
+            if isAging {
+                summary.oldestSeconds = max(
+                    summary.oldestSeconds, shard.store.oldestSeconds(at: now))
+            }
         }
         let period = second / Self.halfLifeSeconds
         var count = former.youngEvictions.count >> (period - former.youngEvictions.period)
-        if summary.store.evictedSeconds < Self.youngSeconds {
-            count += summary.store.evictions - min(summary.store.evictions, former.store.evictions)
+        let store = summary.statistics.store
+        if store.evictedSeconds < Self.youngSeconds {
+            count += store.evictions - min(store.evictions, former.statistics.store.evictions)
         }
         summary.youngEvictions = (count, period)
         summaries[loop].value = summary

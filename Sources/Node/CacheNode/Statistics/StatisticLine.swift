@@ -11,6 +11,11 @@ extension ByteWriter {
         append("\r\n")
     }
 
+    /// Appends `STAT <name> <value>` for each line.
+    mutating func appendStatistics(_ lines: ArraySlice<StatisticLines.Line>) {
+        for (name, value) in lines { append(text: "STAT \(name) \(value)\r\n") }
+    }
+
     /// Appends `STAT <name> <value>`, clamping to 0 because a gauge can briefly be negative.
     mutating func appendStatistic(_ name: StaticString, _ value: Int) {
         appendStatistic(name, UInt64(max(0, value)))
@@ -67,4 +72,26 @@ enum ItemClass {
     static let only = 1
     /// The exclusive upper bound of memcached's class numbers; higher numbers are rejected.
     static let limit = 64
+}
+
+/// The table's lines for one reply, which puts computed lines between them.
+struct StatisticLines {
+    typealias Line = (name: String, value: UInt64)
+
+    /// The lines that have not been taken.
+    private(set) var rest: ArraySlice<Line>
+
+    /// Lists the statistics that have a name in this reply.
+    init(_ totals: NodeTotals, named name: (Statistic) -> String?) {
+        rest = Statistic.table.compactMap { row in name(row).map { ($0, totals[row]) } }[...]
+    }
+
+    /// Removes and returns the lines up to and including the one with this name.
+    mutating func take(through name: String) -> ArraySlice<Line> {
+        guard let last = rest.firstIndex(where: { $0.name == name }) else {
+            preconditionFailure("\(name) is not among the remaining statistics")
+        }
+        defer { rest = rest[(last + 1)...] }
+        return rest[...last]
+    }
 }
