@@ -199,7 +199,7 @@ let package = Package(
             dependencies: [
                 "Admin", "CacheNode", "NodeControl", "NodeTransport", "NodeViews", "LoadGenerator",
                 "Console", "HotKeys", "Placement", "Routing", "TLS", "TextFiles", "CLinux",
-                "Migration", "ToolClient", argumentParser,
+                "Migration", "Primitives", "ToolClient", argumentParser,
                 logging,
             ], path: "Sources/Tools/kiln", swiftSettings: strict + unoptimised),
         // Benchmarks
@@ -286,9 +286,11 @@ let package = Package(
         tests(
             "LoadGeneratorTests",
             ["ToolClient", "LoadGenerator", "Placement", "Primitives", "TextFiles"]),
-        tests("ConsoleTests", ["Console", "LoadGenerator", "ToolClient"]),
+        tests("ConsoleTests", ["Console", "LoadGenerator", "Primitives", "ToolClient"]),
         tests("MigrationRulesTests", ["MigrationRules", "Primitives"]),
-        tests("MigrationTests", ["Console", "Migration", "MigrationRules", "ToolClient"]),
+        tests(
+            "MigrationTests",
+            ["Console", "Migration", "MigrationRules", "Primitives", "ToolClient"]),
         // Compares what we write with the schemas in proto.
         .target(name: "SchemaChecks", path: "Tests/Support/SchemaChecks", swiftSettings: strict),
         // Clients that hash their keys, and a model of a cluster that learns from them.

@@ -40,8 +40,8 @@ package struct UnsafeSwitches: OptionSet, Sendable {
     /// invalidation late may also cache hot keys again almost immediately.
     static let forgivesAtOnce = UnsafeSwitches(rawValue: 64)
 
-    /// Use the peer protocol of the previous release.
-    static let usesPreviousProtocol = UnsafeSwitches(rawValue: 128)
+    /// Use the peer protocol of the previous release, and announce a lower release number.
+    package static let usesPreviousProtocol = UnsafeSwitches(rawValue: 128)
 
     /// Start each epoch with the shards' version counters nearly exhausted.
     static let hasFewVersions = UnsafeSwitches(rawValue: 256)

@@ -1,4 +1,5 @@
 // Lists keys by prefix, from the dumps of all nodes.
+public import Primitives
 import HotKeys
 import ToolClient
 

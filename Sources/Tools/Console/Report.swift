@@ -1,3 +1,4 @@
+public import Primitives
 public import LoadGenerator
 
 /// The schema version of all JSON reports; increment it if a member changes its name or meaning.

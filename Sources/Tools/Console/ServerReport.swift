@@ -1,3 +1,4 @@
+public import Primitives
 import FoundationEssentials
 import LoadGenerator
 public import ToolClient

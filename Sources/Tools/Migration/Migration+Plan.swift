@@ -1,4 +1,5 @@
 // `--dry-run`: lists the pool, and estimates what a move would take.
+import Primitives
 import Console
 import Glibc
 import MigrationRules

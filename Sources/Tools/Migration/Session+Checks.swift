@@ -1,4 +1,5 @@
 // Reads all servers' counters ten times a second, and reports the state of the move.
+import ToolClient
 import Console
 import MigrationRules
 

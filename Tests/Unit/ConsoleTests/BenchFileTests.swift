@@ -1,3 +1,4 @@
+import Primitives
 import Glibc
 @testable import LoadGenerator
 import Testing

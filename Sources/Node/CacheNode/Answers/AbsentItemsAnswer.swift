@@ -11,7 +11,7 @@ internal import Synchronization
 /// A node that returns keeps its items only if the interim owner knows which keys have changed.
 enum AbsentItemsAnswer {
     /// Drops the record of changed keys in all shards, and returns the answer.
-    static func discard(in shards: ShardAccess, of cluster: ClusterShared) -> JSONLine {
+    static func discard(in shards: ShardAccess, of cluster: ClusterShared) -> JSONText {
         let before = cluster.table.withLock { $0?.topology }
         if let before, !before.previousOwners.isEmpty {
             for shard in 0..<shards.count {
@@ -22,8 +22,8 @@ enum AbsentItemsAnswer {
         let after = cluster.table.withLock { $0?.topology }
         let isReturning =
             after.map { table in table.handOffs.contains { !table.returningArcs(of: $0).isEmpty } }
-        var json = JSONLine()
-        json.add("schema_version", JSONLine.schemaVersion)
+        var json = JSONText()
+        json.add("schema_version", JSONText.schemaVersion)
         json.add("epoch", Int(clamping: before?.epoch ?? 0))
         json.add("complete", isReturning == false && after?.epoch == before?.epoch)
         return json

@@ -52,8 +52,8 @@ extension ServerAnswer {
         text.append(text: "CLIENT_ERROR kiln: \(reason)\r\n")
     }
 
-    private mutating func answer(_ json: JSONLine) {
-        text.append(text: ControlAnswer.json(json.closed).text)
+    private mutating func answer(_ json: JSONText) {
+        text.append(text: ControlAnswer.json(json.description).text)
     }
 
     private mutating func answerSettings() {
@@ -151,10 +151,10 @@ extension ServerAnswer {
         if let objection = shared.objection(toFlushing: prefix, by: client) {
             return refuse("flush: \(objection)")
         }
-        var json = JSONLine()
-        json.add("schema_version", JSONLine.schemaVersion)
+        var json = JSONText()
+        json.add("schema_version", JSONText.schemaVersion)
         json.add("flushed", percentEncoded(prefix) + "*")
-        rest = .flush(prefix, success: Array(ControlAnswer.json(json.closed).text.utf8))
+        rest = .flush(prefix, success: Array(ControlAnswer.json(json.description).text.utf8))
     }
 
     // MARK: stats hotkeys

@@ -37,10 +37,10 @@ extension DataLoop {
             case .tellAccount(let account, let node): sendReport(account, to: node)
             case .tellWhy(let inquiry, let node):
                 var account = CoherenceMessage.Account(number: inquiry.number)
-                let text = WhyAnswer.json(inquiry.key, shared).closed.utf8
+                let text = WhyAnswer.json(inquiry.key, shared).description.utf8
                 account.text = Array(text.prefix(CoherenceMessage.accountTextLimit))
                 router.sendMessage(.account(account), to: node)
-            case .explain(let key, let then): then(WhyAnswer.json(key, shared).closed)
+            case .explain(let key, let then): then(WhyAnswer.json(key, shared).description)
             case .coolDown(let hashes): router.coolDown(hashes)
             case .recall(let sessions):
                 for (holder, session) in sessions {

@@ -103,7 +103,7 @@ struct HotKeyAnswering {
         case .key(_, let owner):
             request.complete(HotKeyReport(owner: owner, accounts.first?.account?.text))
         case .usage(let prefix):
-            let text = UsageAnswer.json(prefix, accounts, shared).closed
+            let text = UsageAnswer.json(prefix, accounts, shared).description
             request.complete(HotKeyReport(text: Array(text.utf8)))
         }
         shared.hotKeys.close()

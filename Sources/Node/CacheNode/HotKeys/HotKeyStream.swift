@@ -27,7 +27,7 @@ struct HotKeyStream: ReplyStream {
     private let verb: Verb
     private let request: HotKeyRequest
     private var answer: HotKeyReport?
-    private var rows: [JSONLine] = []
+    private var rows: [JSONText] = []
     private var text: [UInt8] = []
     private var sent = 0
 
@@ -49,7 +49,7 @@ struct HotKeyStream: ReplyStream {
                 rows.append(describe(row, rank: index + 1, shared, now))
             }
             if end < answer.rows.count { return .more }
-            let json = compose(answer, shared, now).closed
+            let json = compose(answer, shared, now).description
             text = Array("VALUE kiln 0 \(json.utf8.count)\r\n\(json)\r\nEND\r\n".utf8)
         }
         let end = min(text.count, sent + StreamStep.pieceBytes)
@@ -70,11 +70,11 @@ struct HotKeyStream: ReplyStream {
 
     private func compose(
         _ answer: HotKeyReport, _ shared: NodeShared, _ now: ClockReading
-    ) -> JSONLine {
+    ) -> JSONText {
         if verb == .status { return ClusterStatus(StatusFacts(shared, answer)).json }
         let summary = answer.summary
-        var json = JSONLine()
-        json.add("schema_version", JSONLine.schemaVersion)
+        var json = JSONText()
+        json.add("schema_version", JSONText.schemaVersion)
         json.add("window_ms", summary.milliseconds)
         if verb == .hotkeys {
             json.add("ops_per_s", summary.total.operations)
@@ -97,7 +97,7 @@ struct HotKeyStream: ReplyStream {
     /// Builds the whole reply at once from a report that already has its item details.
     static func json(
         _ verb: Verb, _ picture: HotKeyReport, _ shared: NodeShared, _ now: ClockReading
-    ) -> JSONLine {
+    ) -> JSONText {
         var stream = HotKeyStream(verb, HotKeyRequest(.list(HotKeyQuestion()), loop: 0))
         stream.rows = picture.rows.enumerated().map { index, row in
             stream.describe(row, rank: index + 1, shared, now)
@@ -109,9 +109,9 @@ struct HotKeyStream: ReplyStream {
 
     private func describe(
         _ row: HotKeyRow, rank: Int, _ shared: NodeShared, _ now: ClockReading
-    ) -> JSONLine {
+    ) -> JSONText {
         let facts = row.facts ?? CoherenceMessage.Account.Key([])
-        var json = JSONLine()
+        var json = JSONText()
         json.add("rank", rank)
         json.add("key", row.name)
         json.add("keys", row.keyCount)
@@ -179,8 +179,8 @@ extension CoherenceMessage.Account.Key {
 extension HotKeyStream {
     private func event(
         _ decision: CoherenceMessage.Decision, _ shared: NodeShared
-    ) -> JSONLine {
-        var json = JSONLine()
+    ) -> JSONText {
+        var json = JSONText()
         json.add("time_unix_s", Int(decision.unixSeconds))
         let name = shared.hotKeys.name(decision.key)
         json.add("text", "\(decision.action) \(name): \(decision.reason)")
@@ -189,9 +189,9 @@ extension HotKeyStream {
 
     /// Lists the suspect and dead members; a dead one is not in the routing table, and so is not
     /// asked for its load.
-    private static func membersThatAreDown(_ shared: NodeShared) -> [JSONLine] {
+    private static func membersThatAreDown(_ shared: NodeShared) -> [JSONText] {
         (shared.cluster?.metrics.withLock { $0.down } ?? []).map { member in
-            var json = JSONLine()
+            var json = JSONText()
             json.add("name", member.name)
             json.add("state", member.state)
             return json
@@ -199,7 +199,7 @@ extension HotKeyStream {
     }
 
     /// Returns the load of all nodes.
-    static func nodes(of picture: HotKeyReport, _ shared: NodeShared) -> [JSONLine] {
+    static func nodes(of picture: HotKeyReport, _ shared: NodeShared) -> [JSONText] {
         let near = NearReport(picture, shared)
         return picture.nodes.map { one in
             var json = node(one, shared)
@@ -208,11 +208,11 @@ extension HotKeyStream {
         }
     }
 
-    private static func node(_ node: HotKeyReport.Node, _ shared: NodeShared) -> JSONLine {
+    private static func node(_ node: HotKeyReport.Node, _ shared: NodeShared) -> JSONText {
         var load = node.load ?? CoherenceMessage.Load()
         if node.id == shared.cluster?.member.id { load.addTotals(of: shared) }
         let reads = load.hits + load.misses
-        var json = JSONLine()
+        var json = JSONText()
         json.add("name", shared.clientName(of: node.id))
         json.add("state", node.load == nil ? "silent" : "alive")
         json.add("ops_per_s", load.operations)
@@ -231,7 +231,7 @@ extension HotKeyStream {
         json.add(
             "loops",
             load.loops.map { busy in
-                var loop = JSONLine()
+                var loop = JSONText()
                 loop.add("busy", busy)
                 return loop
             })

@@ -10,7 +10,7 @@ internal import Primitives
 /// Describes a key's copies on near nodes.
 enum NearKeyReport {
     /// Returns nil if the cluster has no near nodes; call this only on an event loop of the owner.
-    static func json(_ key: [UInt8], isHot: Bool, _ shared: NodeShared) -> JSONLine? {
+    static func json(_ key: [UInt8], isHot: Bool, _ shared: NodeShared) -> JSONText? {
         guard let topology = shared.topology, topology.members.contains(where: \.isNear) else {
             return nil
         }
@@ -19,7 +19,7 @@ enum NearKeyReport {
             $0.rounds.nearFacts(hash, isHot: isHot)
         }
         let names = facts.holders.compactMap { topology.nearName(of: $0) }.sorted()
-        var json = JSONLine()
+        var json = JSONText()
         json.add("holder_count", names.count)
         json.add("holders", Array(names.prefix(CoherenceMessage.accountHolderLimit)))
         json.add("reads", facts.reads)

@@ -22,7 +22,7 @@ struct NearReport {
     }
 
     /// Describes a near node; returns nil for any other node.
-    func json(of node: HotKeyReport.Node) -> JSONLine? {
+    func json(of node: HotKeyReport.Node) -> JSONText? {
         guard let id = node.id, let name = topology?.nearName(of: id) else { return nil }
         let load = node.load?.near
         let reads = load.map { $0.memoryReads + $0.socketReads + $0.forwardedReads }
@@ -31,7 +31,7 @@ struct NearReport {
             return part / reads
         }
         let (writes, nanoseconds) = waits[id] ?? (0, 0)
-        var json = JSONLine()
+        var json = JSONText()
         json.add("name", name)
         json.add("reads_per_s", optional: reads)
         json.add("local_share", optional: share(load.map { $0.memoryReads + $0.socketReads }))

@@ -9,7 +9,7 @@ internal import Primitives
 /// Builds the reply to `kiln why`, which explains whether a key is hot and why.
 enum WhyAnswer {
     /// Returns the reply; call this only on an event loop, because it reads the key's shard.
-    static func json(_ key: [UInt8], _ shared: NodeShared) -> JSONLine {
+    static func json(_ key: [UInt8], _ shared: NodeShared) -> JSONText {
         let state = shared.hotKeys.current
         let hash = KeyHash(of: key.span.bytes).value
         let settings = state.policy.settings
@@ -18,8 +18,8 @@ enum WhyAnswer {
         var known = CoherenceMessage.Account.Key(key)
         known.reads = listed?.rates.reads ?? 0
         known.holders = state.cluster.holders(of: hash)
-        var json = JSONLine()
-        json.add("schema_version", JSONLine.schemaVersion)
+        var json = JSONText()
+        json.add("schema_version", JSONText.schemaVersion)
         json.add("key", shared.hotKeys.name(key))
         json.add("owner", shared.ownerName(of: key))
         if let move = shared.lastMove(of: key) { json.add("moved", move.json) }
@@ -97,8 +97,8 @@ enum WhyAnswer {
     /// Returns JSON describing a node that holds a copy of a hot key, including its read rate.
     static func holder(
         _ holder: CoherenceMessage.Account.Holder, _ shared: NodeShared
-    ) -> JSONLine {
-        var json = JSONLine()
+    ) -> JSONText {
+        var json = JSONText()
         json.add("node", shared.clientName(of: holder.node))
         json.add("reads_per_s", holder.reads)
         if let name = shared.topology?.nearName(of: holder.node) { json.add("near_name", name) }
@@ -107,8 +107,8 @@ enum WhyAnswer {
 
     private static func decision(
         _ decision: PromotionPolicy.Decision, _ shared: NodeShared
-    ) -> JSONLine {
-        var json = JSONLine()
+    ) -> JSONText {
+        var json = JSONText()
         json.add(
             "time_unix_s", Int(shared.clock.originSeconds + decision.at / 1_000_000_000))
         json.add("action", decision.action.rawValue)

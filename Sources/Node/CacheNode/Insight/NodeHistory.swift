@@ -17,7 +17,7 @@ public final class NodeHistory: Sendable {
         /// The number of consecutive calls that have found the node resting.
         var restingCalls = 0
         /// Each second's end time, in Unix milliseconds, and its metrics.
-        var seconds: [(end: Int64, line: JSONLine)] = []
+        var seconds: [(end: Int64, line: JSONText)] = []
     }
 
     private let shared: NodeShared
@@ -57,10 +57,10 @@ public final class NodeHistory: Sendable {
             line.add("time_unix_ms", Int(end))
             return line
         }
-        var json = JSONLine()
-        json.add("schema_version", JSONLine.schemaVersion)
+        var json = JSONText()
+        json.add("schema_version", JSONText.schemaVersion)
         json.add("seconds", lines)
-        return json.closed
+        return json.description
     }
 }
 
@@ -103,13 +103,13 @@ private struct Moment {
         return sum
     }
 
-    func line(since former: Moment) -> JSONLine {
+    func line(since former: Moment) -> JSONText {
         let seconds = Double(instant.nanoseconds - former.instant.nanoseconds) / 1e9
         func rate(_ count: (NodeTotals) -> UInt64) -> Double {
             Double(count(totals) &- min(count(totals), count(former.totals))) / seconds
         }
         let (hits, misses) = (rate(\.commands.getHits), rate(\.commands.getMisses))
-        var json = JSONLine()
+        var json = JSONText()
         json.add("keys_per_s", rate { $0[.keys] })
         json.add("ops_per_s", optional: operations)
         json.add("cluster_ops_per_s", optional: clusterOperations)
@@ -129,9 +129,9 @@ private struct Moment {
     }
 
     /// Returns the latency quantiles, which are null if nothing was counted.
-    private static func quantiles(_ counts: [UInt64], since former: [UInt64]) -> JSONLine {
+    private static func quantiles(_ counts: [UInt64], since former: [UInt64]) -> JSONText {
         let summary = LatencySummary(buckets: zip(counts, former).map { $0 &- $1 })
-        var json = JSONLine()
+        var json = JSONText()
         for (name, thousandths) in [("p50", 500), ("p99", 990), ("p999", 999)] as [(_, UInt64)] {
             let value = Int(clamping: summary.quantile(thousandths: thousandths))
             json.add(name, optional: summary.count > 0 ? value : nil)

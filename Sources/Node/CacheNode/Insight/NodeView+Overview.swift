@@ -15,20 +15,20 @@ extension NodeView {
     func askForOverview(_ then: @escaping @Sendable (@escaping UnspokenAnswer) -> Void) {
         guard shared.hotKeys.isOn else {
             // Rates are derived from hot-key reports, so they are unavailable with hot keys off.
-            return then { .json(overview(nil).closed) }
+            return then { .json(overview(nil).description) }
         }
         var question = HotKeyQuestion()
         question.count = 1
         askForReport(.list(question)) { picture in
             guard let picture else { return then { .unavailable(Self.busy) } }
-            then { .json(overview(picture).closed) }
+            then { .json(overview(picture).description) }
         }
     }
 
-    private func overview(_ picture: HotKeyReport?) -> JSONLine {
+    private func overview(_ picture: HotKeyReport?) -> JSONText {
         let totals = NodeTotals(publishedBy: shared)
-        var json = JSONLine()
-        json.add("schema_version", JSONLine.schemaVersion)
+        var json = JSONText()
+        json.add("schema_version", JSONText.schemaVersion)
         json.add("time_unix_s", Int(reading.unixSeconds))
         json.add("node", node())
         json.add("cluster", optional: cluster())
@@ -40,8 +40,8 @@ extension NodeView {
         return json
     }
 
-    private func node() -> JSONLine {
-        var json = JSONLine()
+    private func node() -> JSONText {
+        var json = JSONText()
         json.add("name", shared.cluster?.member.name ?? shared.clientName)
         json.add("client", shared.clientName)
         json.add("version", KilnVersion.current)
@@ -54,13 +54,13 @@ extension NodeView {
     }
 
     /// Describes the cluster; returns nil on a standalone node.
-    private func cluster() -> JSONLine? {
+    private func cluster() -> JSONText? {
         guard let cluster = shared.cluster else { return nil }
         let figures = cluster.metrics.withLock { $0 }
         let left = cluster.lease.end.nanoseconds - shared.clock.now.nanoseconds
-        var members = JSONLine()
+        var members = JSONText()
         for (state, count) in figures.members { members.add(state, count) }
-        var json = JSONLine()
+        var json = JSONText()
         json.add("epoch", Int(clamping: figures.epoch))
         json.add("leader", optional: figures.leader)
         json.add("role", figures.role)
@@ -76,7 +76,7 @@ extension NodeView {
     }
 
     /// Returns the counters since the node started, from which the caller can compute rates.
-    private func counts(_ totals: NodeTotals) -> JSONLine {
+    private func counts(_ totals: NodeTotals) -> JSONText {
         let shards = totals.commands
         let answered = totals[.ownerAnswered] &+ totals[.holderAnswered]
         let counts: [(String, UInt64)] = [
@@ -89,14 +89,14 @@ extension NodeView {
             ("protocol_errors", totals[.protocolErrors]),
             ("connections_rejected", totals[.rejectedConnections]),
         ]
-        var json = JSONLine()
+        var json = JSONText()
         for (name, count) in counts { json.add(name, Int(clamping: count)) }
         return json
     }
 
-    private func memory(_ totals: NodeTotals) -> JSONLine {
+    private func memory(_ totals: NodeTotals) -> JSONText {
         let store = totals.store
-        var json = JSONLine()
+        var json = JSONText()
         json.add("limit_bytes", shared.shards.pool.limitBytes)
         json.add("items", store.items)
         json.add("items_bytes", store.liveBytes)
@@ -107,13 +107,13 @@ extension NodeView {
     }
 
     /// Returns the latency histograms since the node started, omitting empty buckets.
-    private func latencies() -> [JSONLine] {
+    private func latencies() -> [JSONText] {
         CommandPath.allCases.flatMap { path in
             CommandGroup.allCases.compactMap { group in
                 let buckets = LatencyCounts(group, path, shared).buckets
                 let used = buckets.indices.filter { buckets[$0] > 0 }
                 guard !used.isEmpty, group != .indexGrowth else { return nil }
-                var json = JSONLine()
+                var json = JSONText()
                 json.add("command", "\(group.word)")
                 json.add("path", path.word)
                 json.add(

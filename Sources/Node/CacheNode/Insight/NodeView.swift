@@ -83,10 +83,10 @@ public struct NodeView: Sendable {
     private func askForStatus(_ then: @escaping @Sendable (@escaping UnspokenAnswer) -> Void) {
         let shared = shared
         let request = HotKeyRequest(.list(StatusFacts.question)) { report in
-            then { .json(ClusterStatus(StatusFacts(shared, report)).json.closed) }
+            then { .json(ClusterStatus(StatusFacts(shared, report)).json.description) }
         }
         guard shared.hotKeys.isOn else {
-            return then { .json(ClusterStatus(StatusFacts(shared, nil)).json.closed) }
+            return then { .json(ClusterStatus(StatusFacts(shared, nil)).json.description) }
         }
         if !shared.hotKeys.ask(request) { then { .unavailable(Self.busy) } }
     }
@@ -102,7 +102,9 @@ public struct NodeView: Sendable {
         let view = self
         askForReport(.list(question)) { picture in
             guard let picture else { return then { .unavailable(Self.busy) } }
-            then { .json(HotKeyStream.json(.hotkeys, picture, view.shared, view.reading).closed) }
+            then {
+                .json(HotKeyStream.json(.hotkeys, picture, view.shared, view.reading).description)
+            }
         }
     }
 

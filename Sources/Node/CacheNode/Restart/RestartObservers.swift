@@ -51,7 +51,7 @@ final class RestartObservers: Sendable {
     }
 
     /// Answers the dismissed observers that have asked; the main thread calls this regularly.
-    func answer(_ status: () -> JSONLine, at now: Instant) {
+    func answer(_ status: () -> JSONText, at now: Instant) {
         dismissed.withLock { observers in
             observers = observers.compactMap { observer in
                 var observer = observer
@@ -77,12 +77,12 @@ final class RestartObservers: Sendable {
         return request.starts(with: observer.input)
     }
 
-    private static func send(_ status: JSONLine, to observer: Dismissed) {
+    private static func send(_ status: JSONText, to observer: Dismissed) {
         let reply =
             if let key = observer.key {
-                key.seal(Array(status.closed.utf8)) ?? []
+                key.seal(Array(status.description.utf8)) ?? []
             } else {
-                Array(ControlAnswer.json(status.closed).text.utf8)
+                Array(ControlAnswer.json(status.description).text.utf8)
             }
         // The socket's buffer is empty, and a client that gets no result says so.
         _ = Glibc.send(observer.descriptor, reply, reply.count, Int32(MSG_NOSIGNAL))

@@ -32,9 +32,9 @@ struct RestartStatus {
 
     var isRunning: Bool { ![.none, .done, .failed].contains(state) }
 
-    var json: JSONLine {
-        var json = JSONLine()
-        json.add("schema_version", JSONLine.schemaVersion)
+    var json: JSONText {
+        var json = JSONText()
+        json.add("schema_version", JSONText.schemaVersion)
         json.add("attempt", attempt)
         json.add("state", state.rawValue)
         json.add("version", KilnVersion.current)
@@ -53,13 +53,13 @@ struct RestartStatus {
 
 extension NodeShared {
     /// The answer to `kiln restart status`; a finished restart says how clients reach the node.
-    var restartStatus: JSONLine {
+    var restartStatus: JSONText {
         let status = restart.status.withLock { $0 }
         var json = status.json
         json.add("would_discard", wouldRestartDiscardItems)
         guard status.state == .done else { return json }
         let entries = listeners.map { listener in
-            var entry = JSONLine()
+            var entry = JSONText()
             entry.add("name", listener.name)
             entry.add("port", listener.port)
             entry.add("tls", listener.usesTLS)

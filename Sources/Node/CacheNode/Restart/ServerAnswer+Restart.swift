@@ -9,7 +9,7 @@ extension ServerAnswer {
     var restartAnswer: ControlAnswer {
         let restart = shared.restart
         restart.observers.add(client.pointee.number)
-        if words == ["restart", "status"] { return .json(shared.restartStatus.closed) }
+        if words == ["restart", "status"] { return .json(shared.restartStatus.description) }
         guard words.count == 1, let verb = NodeVerb(of: words) else {
             return .refused("restart: it takes no arguments; `restart status` shows the result")
         }
@@ -20,7 +20,7 @@ extension ServerAnswer {
         guard !shared.isLeaving.load(ordering: .relaxed) else {
             return .unavailable("restart: the node is stopping")
         }
-        return restart.ask().map { .json($0.json.closed) }
+        return restart.ask().map { .json($0.json.description) }
             ?? .unavailable("restart: the node is restarting already")
     }
 }

@@ -64,13 +64,13 @@ struct FlashReport {
     private func pages(_ bytes: UInt64) -> UInt64 { (bytes + 64 << 20 - 1) >> 26 }
 
     /// The figures for the dashboard.
-    var overview: JSONLine {
+    var overview: JSONText {
         let figures: [(String, UInt64)] = [
             ("limit_bytes", counts.limitBytes), ("used_bytes", counts.usedBytes), ("items", items),
             ("hits", counts.readValues), ("misses", counts.lostValues),
             ("bytes_written", counts.writtenBytes),
         ]
-        var json = JSONLine()
+        var json = JSONText()
         for (name, figure) in figures { json.add(name, Int(clamping: figure)) }
         return json
     }

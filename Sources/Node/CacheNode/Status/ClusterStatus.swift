@@ -50,17 +50,17 @@ struct ClusterStatus {
     var verdict: StatusCheck { checks.reduce(checks[0]) { $1.level > $0.level ? $1 : $0 } }
 
     /// The answer to the verb `status`.
-    var json: JSONLine {
-        var json = JSONLine()
-        json.add("schema_version", JSONLine.schemaVersion)
+    var json: JSONText {
+        var json = JSONText()
+        json.add("schema_version", JSONText.schemaVersion)
         json.add("level", "\(verdict.level)")
         json.add("verdict", verdict.finding)
         json.add("checks", checks.map(Self.line(of:)))
         return json
     }
 
-    private static func line(of check: StatusCheck) -> JSONLine {
-        var json = JSONLine()
+    private static func line(of check: StatusCheck) -> JSONText {
+        var json = JSONText()
         json.add("topic", check.topic)
         json.add("level", "\(check.level)")
         json.add("finding", check.finding)

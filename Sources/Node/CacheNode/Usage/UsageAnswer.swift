@@ -26,7 +26,7 @@ enum UsageAnswer {
     static func json(
         _ prefix: [UInt8],
         _ accounts: [(node: NodeID?, account: CoherenceMessage.Account?)], _ shared: NodeShared
-    ) -> JSONLine {
+    ) -> JSONText {
         var sum = UsageSum(under: prefix, delimiter: shared.prefixes.delimiter)
         var silent: [String] = []
         for (node, account) in accounts {
@@ -35,14 +35,14 @@ enum UsageAnswer {
             if rows.isEmpty { silent.append(shared.clientName(of: node)) }
             sum.add(rows)
         }
-        var json = JSONLine()
-        json.add("schema_version", JSONLine.schemaVersion)
+        var json = JSONText()
+        json.add("schema_version", JSONText.schemaVersion)
         let rows = sum.rows
         json.add(rows[0])
         json.add(
             "parts",
             rows.dropFirst().prefix(shownParts).map { row in
-                var part = JSONLine()
+                var part = JSONText()
                 part.add(row)
                 return part
             })
@@ -51,7 +51,7 @@ enum UsageAnswer {
     }
 }
 
-extension JSONLine {
+extension JSONText {
     fileprivate mutating func add(_ usage: CoherenceMessage.PrefixUsage) {
         add("prefix", percentEncoded(usage.prefix))
         add("items", Int(usage.items.rounded()))

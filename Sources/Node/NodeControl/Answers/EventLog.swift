@@ -28,7 +28,7 @@ package struct EventLog {
         package var kind: EventKind
         package var text: String
         /// Machine-readable details, if the event is a hot-key decision.
-        package var hotKey: JSONLine?
+        package var hotKey: JSONText?
         /// True if the previous process recorded the event, before a restart in place.
         var isInherited = false
     }
@@ -42,7 +42,7 @@ package struct EventLog {
     package init(_ events: [Entry] = []) { self.events = events.suffix(Self.limit) }
 
     package mutating func add(
-        _ text: String, atUnixSeconds seconds: Int64, kind: EventKind, hotKey: JSONLine? = nil
+        _ text: String, atUnixSeconds seconds: Int64, kind: EventKind, hotKey: JSONText? = nil
     ) {
         if events.count >= Self.limit { events.removeFirst() }
         events.append(Entry(unixSeconds: seconds, kind: kind, text: text, hotKey: hotKey))
@@ -67,7 +67,7 @@ extension ControlThread {
     /// Records a hot-key decision made by any node.
     func note(_ decision: CoherenceMessage.Decision, by id: NodeID, isActedOn: Bool) {
         let (owner, key) = (name(of: id), node.shownName(decision.key))
-        var entry = JSONLine()
+        var entry = JSONText()
         entry.add("node", owner)
         entry.add("key", key)
         entry.add("action", decision.action)

@@ -42,8 +42,8 @@ struct ClientsAnswer {
     }
 
     /// The answer to `kiln clients`.
-    var json: JSONLine {
-        var json = control.header()
+    var json: JSONText {
+        var json = control.header.json
         json.add("mode", "\(topology.followMode)")
         json.add("state", Self.word(state))
         json.add("reason", reason)
@@ -80,16 +80,16 @@ struct ClientsAnswer {
         rule.text(showsPrefix: !control.node.redactsKeys)
     }
 
-    private func line(of rule: ClientRule) -> JSONLine {
-        var line = JSONLine()
+    private func line(of rule: ClientRule) -> JSONText {
+        var line = JSONText()
         line.add("rule", text(of: rule))
         line.add("libraries", rule.libraries)
         return line
     }
 
-    private func line(of member: Member) -> JSONLine {
+    private func line(of member: Member) -> JSONText {
         let traffic = report.traffic.filter { $0.member == member.id }
-        var line = JSONLine()
+        var line = JSONText()
         line.add("name", member.name)
         line.add("client_keys_per_s", traffic.first?.keyRate ?? 0)
         line.add("one_hop_ratio", optional: Self.oneHopRatio(traffic))

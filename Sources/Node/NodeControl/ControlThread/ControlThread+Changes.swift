@@ -9,8 +9,8 @@ extension ControlThread {
     func changed(
         _ epoch: UInt64, _ request: ControlRequest, unlessAs reason: Outcome.Reason? = nil
     ) {
-        var json = JSONLine()
-        json.add("schema_version", JSONLine.schemaVersion)
+        var json = JSONText()
+        json.add("schema_version", JSONText.schemaVersion)
         json.add("epoch", Int(clamping: epoch))
         if case .verb(let words, _) = request.question {
             let change = ChangeText(words) { node.shownName(NodeVerb.key($0) ?? []) }

@@ -207,13 +207,13 @@ extension ControlThread {
     // MARK: `kiln events`
 
     /// The latest events, as JSON.
-    func history() -> JSONLine {
-        var json = JSONLine()
-        json.add("schema_version", JSONLine.schemaVersion)
+    func history() -> JSONText {
+        var json = JSONText()
+        json.add("schema_version", JSONText.schemaVersion)
         json.add(
             "events",
             events.merged(with: [flushEvents, hotKeyEvents]).map { event in
-                var line = JSONLine()
+                var line = JSONText()
                 line.add("time_unix_s", Int(event.unixSeconds))
                 line.add("kind", event.kind.rawValue)
                 line.add("text", event.text)

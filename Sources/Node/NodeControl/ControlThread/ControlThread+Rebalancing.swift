@@ -139,7 +139,7 @@ extension ControlThread {
             counts: instance.rangeCounts(at: now))
         let holdings = holdings(topology, operatorOverrides)
         let cost = RebalancingCost(rebalancing, holdings, pace)
-        var json = header()
+        var json = header.json
         json.add("moves_items", instance.settings.movesItems)
         json.add("paused", operatorOverrides.isPaused)
         json.add("waits_s", Int(instance.remainingReturnWait(at: now).components.seconds))
@@ -209,12 +209,12 @@ extension ControlThread {
     private func describe(
         _ handOff: HandOff, of topology: Topology, _ move: ArcMove?,
         _ holdings: [RebalancingCost.Holding]
-    ) -> JSONLine {
+    ) -> JSONText {
         let share = share(of: handOff.arcs, of: topology)
         // The target owns the arcs after the switch, and by then has most of their items.
         let owner = handOff.phase == .copying ? handOff.source : handOff.target
         let cost = RebalancingCost.cost(of: share, from: owner, holdings, pace)
-        var line = JSONLine()
+        var line = JSONText()
         line.add("id", Int(clamping: handOff.id))
         line.add("from", name(of: handOff.source))
         line.add("to", name(of: handOff.target))
@@ -229,8 +229,8 @@ extension ControlThread {
 
     private func describe(
         _ transfer: Rebalancing.Transfer, _ cost: RebalancingCost.Part
-    ) -> JSONLine {
-        var line = JSONLine()
+    ) -> JSONText {
+        var line = JSONText()
         line.add("from", name(of: transfer.from))
         line.add("to", name(of: transfer.to))
         line.add("arcs", transfer.arcs.count)
@@ -241,13 +241,13 @@ extension ControlThread {
         return line
     }
 
-    private func members(_ topology: Topology, _ operatorOverrides: OperatorOverrides) -> [JSONLine]
+    private func members(_ topology: Topology, _ operatorOverrides: OperatorOverrides) -> [JSONText]
     {
         guard let table = try? RoutingTable(topology, for: instance.id) else { return [] }
         let shares = table.shares
         return topology.members.indices.map { index in
             let member = topology.members[index]
-            var line = JSONLine()
+            var line = JSONText()
             line.add("name", member.name)
             line.add("weight", member.weight)
             line.add("set_weight", optional: operatorOverrides.weight(of: member.id))

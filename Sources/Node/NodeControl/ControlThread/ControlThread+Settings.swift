@@ -41,8 +41,8 @@ extension ControlThread {
         ask(.backUp(adding: isAdding ? prefixes : [], removing: isAdding ? [] : prefixes), request)
     }
 
-    private func backups(_ protection: Protection, _ topology: Topology) -> JSONLine {
-        var json = header()
+    private func backups(_ protection: Protection, _ topology: Topology) -> JSONText {
+        var json = header.json
         json.add("prefixes", protection.prefixes.map { BackupPattern($0).description })
         json.add("protected_share", protection.share)
         json.add("is_protected", protection.isComplete)
@@ -54,7 +54,7 @@ extension ControlThread {
         json.add(
             "owners",
             protection.owners.map { owner in
-                var line = JSONLine()
+                var line = JSONText()
                 line.add("name", owner.member.name)
                 line.add("backup_node", optional: owner.node?.name)
                 line.add("owned_share", owner.owned)
@@ -94,7 +94,7 @@ extension ControlThread {
         guard let topology = instance.topology else {
             return complete(request, .unavailable(text(.noCluster)))
         }
-        var json = header()
+        var json = header.json
         json.add("setting", Self.word(topology.ring.answersSoftly))
         json.add("in_force", Self.word(topology.ring.answersSoftly))
         answer(request, json)
@@ -111,7 +111,7 @@ extension ControlThread {
         guard let topology = instance.topology else {
             return complete(request, .unavailable(text(.noCluster)))
         }
-        var json = header()
+        var json = header.json
         json.add("setting", topology.ring.afterOutage.name)
         json.add("in_force", topology.ring.afterOutage.name)
         answer(request, json)

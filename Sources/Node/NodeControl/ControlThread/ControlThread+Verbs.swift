@@ -142,8 +142,8 @@ extension ControlThread {
         }
     }
 
-    func answer(_ request: ControlRequest, _ json: JSONLine) {
-        complete(request, .json(json.closed))
+    func answer(_ request: ControlRequest, _ json: JSONText) {
+        complete(request, .json(json.description))
     }
 
     func refuse(_ request: ControlRequest, _ reason: String) {
@@ -158,56 +158,53 @@ extension ControlThread {
 
     // MARK: Members
 
-    private func members() -> JSONLine {
-        var json = header()
+    private func members() -> JSONText {
         let others = instance.swim.members.map { ($0, $0.status) }
         let all = ([(instance.swim.myself, instance.swim.myself.status)] + others)
             .sorted { $0.0.metadata.name < $1.0.metadata.name }
-        json.add("members", all.map { member($0.0, $0.1) })
+        var listing = MemberListing(all.map { member($0.0, $0.1) })
         let voters = voterCount
-        json.add("has_majority", voters.isMajority)
-        json.add("silent_voters", voters.silent)
-        json.add("remedy", optional: voters.isMajority ? nil : voters.remedy)
-        return json
+        listing.header = header
+        listing.hasMajority = voters.isMajority
+        listing.silentVoters = voters.silent
+        listing.remedy = voters.isMajority ? nil : voters.remedy
+        return listing.json
     }
 
-    func header() -> JSONLine {
-        var json = JSONLine()
-        json.add("schema_version", JSONLine.schemaVersion)
-        json.add("cluster", hexadecimal(instance.identity.cluster))
-        json.add("epoch", Int(clamping: instance.topology?.epoch ?? 0))
-        json.add("leader", optional: instance.raft.leader.map { name(of: $0) })
-        return json
+    var header: ClusterHeader {
+        var header = ClusterHeader()
+        header.cluster = hexadecimal(instance.identity.cluster)
+        header.epoch = instance.topology?.epoch ?? 0
+        header.leader = instance.raft.leader.map { name(of: $0) }
+        return header
     }
 
     private func member(
         _ known: SWIMInstance.Member, _ status: SWIMInstance.Status
-    ) -> JSONLine {
+    ) -> MemberListing.Entry {
         let facts = known.metadata
         let place = instance.topology.flatMap { topology in
             topology.memberIndex(of: known.id).map { topology.members[$0] }
         }
-        var json = JSONLine()
-        json.add("name", facts.name)
-        json.add("state", "\(status)")
-        json.add("in_ring", place?.bootID == known.bootID)
-        json.add("client", facts.client.text)
-        json.add("peer", facts.peer.text)
-        json.add("http", facts.http.text)
-        json.add("zone", facts.zone)
-        json.add("version", optional: ReleaseText.name(of: facts))
-        json.add("weight", Int(facts.weight))
-        json.add("voter", instance.raft.configuration.voters.contains(known.id))
-        json.add("incarnation", Int(clamping: known.bootID))
+        var entry = MemberListing.Entry(
+            name: facts.name, client: facts.client.text, http: facts.http.text,
+            version: ReleaseText.name(of: facts))
+        entry.state = "\(status)"
+        entry.isInRing = place?.bootID == known.bootID
+        entry.peer = facts.peer.text
+        entry.zone = facts.zone
+        entry.weight = Int(facts.weight)
+        entry.isVoter = instance.raft.configuration.voters.contains(known.id)
+        entry.bootID = known.bootID
+        entry.weightInForce = place?.weight
         let operatorOverrides = instance.state.operatorOverrides
-        json.add("weight_in_force", optional: place?.weight)
-        json.add("set_weight", optional: operatorOverrides.weight(of: known.id))
-        json.add("draining", operatorOverrides.isDraining(known.id, bootID: known.bootID))
+        entry.setWeight = operatorOverrides.weight(of: known.id)
+        entry.isDraining = operatorOverrides.isDraining(known.id, bootID: known.bootID)
         let quarantine = instance.remainingQuarantine(of: known, at: now) + .milliseconds(999)
-        json.add("trial_s", known.status.isLive ? Int(quarantine.components.seconds) : 0)
-        if facts.isNear { json.add("near", true) }
-        if let place, awaitsClients(place) { json.add("awaits_clients", true) }
-        return json
+        entry.quarantineSeconds = known.status.isLive ? Int(quarantine.components.seconds) : 0
+        entry.isNear = facts.isNear
+        entry.awaitsClients = place.map(awaitsClients) ?? false
+        return entry
     }
 
     /// Returns true if a member owns no keys because the clients' server list does not have it.
@@ -222,9 +219,9 @@ extension ControlThread {
 
     // MARK: Raft
 
-    private func raft() -> JSONLine {
+    private func raft() -> JSONText {
         let raft = instance.raft
-        var json = header()
+        var json = header.json
         json.add("node", cluster.member.name)
         json.add("role", raft.role.kind.rawValue)
         json.add("term", Int(clamping: raft.term))
@@ -237,7 +234,7 @@ extension ControlThread {
         json.add(
             "followers",
             raft.followers.map { follower in
-                var line = JSONLine()
+                var line = JSONText()
                 line.add("name", name(of: follower.id))
                 line.add("voter", follower.isVoter)
                 line.add("match_index", Int(clamping: follower.match))
@@ -252,32 +249,27 @@ extension ControlThread {
 
     // MARK: The ring
 
-    private func ring() -> JSONLine {
-        var json = header()
+    private func ring() -> JSONText {
         guard let topology = instance.topology,
             let table = try? RoutingTable(topology, for: instance.id)
-        else { return json }
-        json.add("placement", "\(topology.ring.kind)")
-        json.add("function", "\(topology.function)")
-        json.add("crossing", optional: topology.crossing.map { "\($0.function)" })
-        json.add("virtual_nodes", topology.ring.virtualNodes)
-        json.add("arcs", table.arcCount)
-        json.add("overrides", topology.overrides.count)
-        json.add("replicated_arcs", table.replicatedArcs.count)
-        let shares = table.shares
-        json.add(
-            "members",
-            topology.members.indices.map { index in
-                let member = topology.members[index]
-                var line = JSONLine()
-                line.add("name", member.name)
-                line.add("weight", member.weight)
-                line.add("zone", member.zone)
-                line.add("arcs", shares[index].arcs)
-                line.add("share", shares[index].share)
-                return line
+        else { return header.json }
+        var listing = RingListing(
+            zip(topology.members, table.shares).map { member, owned in
+                var share = RingListing.Share(of: member.name)
+                share.weight = member.weight
+                share.zone = member.zone
+                share.arcs = owned.arcs
+                share.share = owned.share
+                return share
             })
-        return json
+        listing.header = header
+        listing.placement = "\(topology.ring.kind)"
+        listing.functions = ("\(topology.function)", topology.crossing.map { "\($0.function)" })
+        listing.virtualNodes = topology.ring.virtualNodes
+        listing.arcs = table.arcCount
+        listing.overrides = topology.overrides.count
+        listing.replicatedArcs = table.replicatedArcs.count
+        return listing.json
     }
 
     /// Replies with the whole routing table, for programs that compute owners themselves.
@@ -289,7 +281,7 @@ extension ControlThread {
         guard !(node.redactsKeys && topology.hasKeyPrefixes) else {
             return refuse(request, "ring table: its rules have key prefixes, which are redacted")
         }
-        var json = header()
+        var json = header.json
         json.add("topology", hexadecimal(topology.protobuf))
         answer(request, json)
     }
@@ -310,8 +302,8 @@ extension ControlThread {
         guard let topology = instance.topology,
             let table = try? RoutingTable(topology, for: instance.id)
         else { return complete(request, .unavailable(text(.noCluster))) }
-        var json = JSONLine()
-        json.add("schema_version", JSONLine.schemaVersion)
+        var json = JSONText()
+        json.add("schema_version", JSONText.schemaVersion)
         json.add("epoch", Int(clamping: topology.epoch))
         json.add(
             "keys",
@@ -319,7 +311,7 @@ extension ControlThread {
                 let hash = KeyHash(of: key.span.bytes)
                 let route = table.route(key.span.bytes, hash)
                 let position = table.position(of: key.span.bytes, hash)
-                var line = JSONLine()
+                var line = JSONText()
                 line.add("key", node.shownName(key))
                 line.add("position", optional: position.map { String($0, radix: 16) })
                 line.add("arc", Int(route.arc))
@@ -410,15 +402,15 @@ extension ControlThread {
     // MARK: kiln locks
 
     /// Lists the held locks and their waiter counts, as known to this node.
-    func locks() -> JSONLine {
-        var json = header()
+    func locks() -> JSONText {
+        var json = header.json
         let locks = instance.state.locks.locks
         json.add("count", locks.count)
         json.add("waiters", instance.state.locks.waiterCount)
         json.add(
             "locks",
             locks.prefix(Self.shownLocks).map { lock in
-                var line = JSONLine()
+                var line = JSONText()
                 line.add("name", node.shownName(lock.name))
                 line.add("token", Int(clamping: lock.token))
                 line.add("holder", name(of: lock.holder.caller.node))
@@ -453,8 +445,8 @@ extension ControlThread {
 extension ControlThread {
     /// Stops this node, and tells the cluster not to expect it back.
     func leave(_ request: ControlRequest) {
-        var json = JSONLine()
-        json.add("schema_version", JSONLine.schemaVersion)
+        var json = JSONText()
+        json.add("schema_version", JSONText.schemaVersion)
         json.add("leaving", cluster.member.name)
         answer(request, json)
         // Without a leader the request fails, and the node only counts as down.
@@ -480,7 +472,7 @@ extension ControlThread {
             share = table.shares[index].share
             reason = "rebalancing is paused, so it hands nothing off; run `kiln rebalance resume`"
         }
-        var json = header()
+        var json = header.json
         json.add("node", name)
         json.add("lost_share", min(1, share))
         json.add("reason", optional: share > 0 ? reason : nil)

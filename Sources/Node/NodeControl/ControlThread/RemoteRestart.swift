@@ -26,8 +26,8 @@ enum RemoteRestart {
         } else {
             control.sendStream(message, to: known.metadata.peer)
         }
-        var json = JSONLine()
-        json.add("schema_version", JSONLine.schemaVersion)
+        var json = JSONText()
+        json.add("schema_version", JSONText.schemaVersion)
         json.add("restarting", name)
         control.answer(request, json)
     }

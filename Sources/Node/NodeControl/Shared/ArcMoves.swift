@@ -41,8 +41,8 @@ package struct ArcMove: Sendable {
     package var share: Double { arcs.reduce(0) { $0 + $1.share } }
 
     /// The move with its nodes, its time and its reason.
-    package var json: JSONLine {
-        var line = JSONLine()
+    package var json: JSONText {
+        var line = JSONText()
         line.add("time_unix_s", Int(unixSeconds))
         line.add("from", from)
         line.add("to", to)

@@ -1,4 +1,5 @@
 // Decides whether a new run differs from an old one, or the difference is noise.
+public import Primitives
 public import LoadGenerator
 
 /// Compares two benchmark reports, giving a ratio and a confidence interval for each metric.

@@ -1,4 +1,5 @@
 // A benchmark as JSON, with all measurements, including the histograms.
+import Primitives
 import LoadGenerator
 
 /// Encodes a benchmark report as JSON.

@@ -1,3 +1,4 @@
+public import Primitives
 public import LoadGenerator
 
 /// The output formats of a `kiln bench` report.

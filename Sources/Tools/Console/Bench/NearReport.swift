@@ -1,4 +1,5 @@
 // The reports of `kiln bench near`.
+public import Primitives
 public import LoadGenerator
 
 /// A measured value, and whether it meets its limit.

@@ -1,3 +1,4 @@
+public import Primitives
 public import LoadGenerator
 
 /// The report of `kiln bench verify`.

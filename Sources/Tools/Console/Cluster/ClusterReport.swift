@@ -1,4 +1,5 @@
 // Reports of Kiln-specific commands, as JSON or as a table.
+public import Primitives
 
 /// A node's reply to a `kiln` admin command, printable as a table or as JSON.
 public struct ClusterReport: Report {

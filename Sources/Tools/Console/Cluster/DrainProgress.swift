@@ -1,4 +1,5 @@
 // The progress of a drain, with an estimate of the remaining time.
+public import Primitives
 
 /// Tracks a node's drain by watching its share of the hash ring shrink.
 public struct DrainProgress: Report, Equatable {

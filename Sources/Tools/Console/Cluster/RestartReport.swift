@@ -1,5 +1,5 @@
 // Restarts a node in place, and waits for its heir.
-import Primitives
+public import Primitives
 import Glibc
 import LoadGenerator
 import ToolClient

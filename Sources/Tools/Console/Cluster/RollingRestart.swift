@@ -1,4 +1,5 @@
 // Restarts all nodes of a cluster in place, one at a time.
+public import Primitives
 import Glibc
 
 /// The result of `kiln restart --all`.

@@ -1,4 +1,5 @@
 // The screen of `kiln status`.
+public import Primitives
 
 /// A node's verdict on the cache, with a finding for each question.
 public struct StatusReport: Report {
