@@ -1,5 +1,5 @@
 // Finds the likely cause of a failed command, and says what to do about it.
-import ToolClient
+public import ToolClient
 
 extension ConsoleError {
     /// The peer port of a node with the default settings.
@@ -13,7 +13,7 @@ extension ConsoleError {
     ///   - address: The server that the command asked; it may be asked for its members.
     ///   - command: The command's name, such as `why`.
     /// - Returns: An error with the same exit code.
-    public func explained(at address: ServerAddress, command: String) -> ConsoleError {
+    public func explained(at address: ServerTarget, command: String) -> ConsoleError {
         let text: String? =
             switch self {
             case .refused(let server, let reply):
@@ -34,15 +34,15 @@ extension ConsoleError {
     }
 
     /// Says what to try after a connection has failed for `reason`.
-    private static func advice(on reason: String, _ address: ServerAddress) -> String? {
+    private static func advice(on reason: String, _ address: ServerTarget) -> String? {
         if untrusted.contains(where: { reason.contains($0) }) {
             return "give --ca-file with the certificate of the authority, or with the node's own"
         }
         let wasClosed = ["by the server", "disconnected", "reset"].contains { reason.contains($0) }
-        guard wasClosed, case .network(_, let port) = address.target.location else { return nil }
+        guard wasClosed, case .network(_, let port) = address.location else { return nil }
         if port == usualPeerPort {
             return "\(port) is the default peer port, which only nodes use; give the client port,"
-                + " \(ServerAddress.defaultPort) by default"
+                + " \(ServerTarget.defaultPort) by default"
         }
         guard address.security.tls == nil else { return nil }
         return "give --tls or --ca-file if the node requires TLS, and its client port if this is"
@@ -51,7 +51,7 @@ extension ConsoleError {
 
     /// Returns the cause of an error reply; nil if nothing more is known.
     private static func cause(
-        of reply: String, _ address: ServerAddress, _ command: String
+        of reply: String, _ address: ServerTarget, _ command: String
     ) -> String? {
         if reply.hasSuffix("this user may not do that") { return rights(for: command) }
         if reply.hasSuffix("there is no member of that name"), let view = members(at: address) {
@@ -67,7 +67,7 @@ extension ConsoleError {
     }
 
     /// Asks for the members; nil on any failure, which leaves the first error as it is.
-    private static func members(at address: ServerAddress) -> MembersAnswer? {
+    private static func members(at address: ServerTarget) -> MembersAnswer? {
         try? MembersAnswer(at: address)
     }
 

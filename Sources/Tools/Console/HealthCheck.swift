@@ -1,5 +1,5 @@
 import LoadGenerator
-import ToolClient
+public import ToolClient
 
 /// Checks a node's health without logging in.
 public enum HealthCheck {
@@ -12,7 +12,7 @@ public enum HealthCheck {
     /// - Parameter pages: The address of its admin pages.
     /// - Returns: True if `/healthz` reports success.
     /// - Throws: ``ConsoleError`` if there is no answer in time.
-    public static func isHealthy(_ pages: ServerAddress) throws(ConsoleError) -> Bool {
+    public static func isHealthy(_ pages: ServerTarget) throws(ConsoleError) -> Bool {
         var connection = try connect(to: pages)
         return try succeeds("/healthz", pages, &connection)
     }
@@ -22,7 +22,7 @@ public enum HealthCheck {
     /// - Parameter pages: The address of its admin pages.
     /// - Returns: The reason that `/readyz` gives for a failure; nil if the node is ready.
     /// - Throws: ``ConsoleError`` if there is no answer in time.
-    public static func reasonNotReady(_ pages: ServerAddress) throws(ConsoleError) -> String? {
+    public static func reasonNotReady(_ pages: ServerTarget) throws(ConsoleError) -> String? {
         var connection = try connect(to: pages)
         if try succeeds("/readyz", pages, &connection) { return nil }
         for _ in 0..<headerLimit {
@@ -33,7 +33,7 @@ public enum HealthCheck {
 
     /// Requests a page, reads the status line, and returns true if the status is 200.
     private static func succeeds(
-        _ path: String, _ pages: ServerAddress,
+        _ path: String, _ pages: ServerTarget,
         _ connection: inout BlockingConnection<ConsoleError>
     ) throws(ConsoleError) -> Bool {
         try connection.send("GET \(path) HTTP/1.1\r\nHost: \(pages)\r\nConnection: close\r\n\r\n")
@@ -46,7 +46,7 @@ public enum HealthCheck {
     /// because that is how a TLS port responds to plain text.
     ///
     /// - Throws: ``ConsoleError`` if there is no answer in time.
-    public static func answers(_ clients: ServerAddress) throws(ConsoleError) -> Bool {
+    public static func answers(_ clients: ServerTarget) throws(ConsoleError) -> Bool {
         do throws(ConsoleError) {
             var connection = try connect(to: clients)
             try connection.send("version\r\n")
@@ -58,9 +58,9 @@ public enum HealthCheck {
     }
 
     private static func connect(
-        to address: ServerAddress
+        to address: ServerTarget
     ) throws(ConsoleError) -> BlockingConnection<ConsoleError> {
-        let connection = try BlockingConnection<ConsoleError>(to: address.target, within: 5_000)
+        let connection = try BlockingConnection<ConsoleError>(to: address, within: 5_000)
         connection.limitWaits(milliseconds: timeoutMilliseconds)
         return connection
     }

@@ -1,5 +1,6 @@
 // Decodes JSON with snake_case keys. A decoded property must be optional if earlier releases do not
 // send it.
+import ToolClient
 import FoundationEssentials
 
 /// An error found while decoding JSON.
@@ -38,7 +39,7 @@ extension Decodable {
     }
 
     /// Decodes a server's JSON reply, reporting invalid JSON as an unexpected reply.
-    init(json: [UInt8], from server: ServerAddress) throws(ConsoleError) {
+    init(json: [UInt8], from server: ServerTarget) throws(ConsoleError) {
         do throws(JSONProblem) { try self.init(json: json) } catch {
             throw .unexpectedReply(server: server.description, reply: "\(error)")
         }

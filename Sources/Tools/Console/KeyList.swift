@@ -1,7 +1,7 @@
 // Lists keys by prefix, from the dumps of all nodes.
 public import Primitives
 import HotKeys
-import ToolClient
+public import ToolClient
 
 /// The result of `kiln keys`.
 public struct KeyList: Report {
@@ -17,14 +17,14 @@ public struct KeyList: Report {
     ///
     /// - Throws: ``ConsoleError`` if a member cannot be asked, as its keys would be missing.
     public init(
-        prefix: [UInt8], limit: Int, asking client: inout MemcachedClient, at server: ServerAddress
+        prefix: [UInt8], limit: Int, asking client: inout MemcachedClient, at server: ServerTarget
     ) throws(ConsoleError) {
         guard let members = try Self.members(&client, server) else {
             try add(from: &client, prefix, limit)
             return
         }
         for member in members where isComplete {
-            let address = try ServerAddress(member.client).under(server.security)
+            let address = try ServerTarget(member.client).under(server.security)
             do throws(ConsoleError) {
                 var other = try MemcachedClient(to: address)
                 try add(from: &other, prefix, limit)
@@ -45,7 +45,7 @@ public struct KeyList: Report {
 
     /// Returns the members that may own keys; nil for memcached or a standalone node.
     private static func members(
-        _ client: inout MemcachedClient, _ server: ServerAddress
+        _ client: inout MemcachedClient, _ server: ServerTarget
     ) throws(ConsoleError) -> [MembersAnswer.Member]? {
         do throws(ConsoleError) {
             let answer = try MembersAnswer(json: try client.ask(["members"]), from: server)

@@ -1,14 +1,6 @@
 import LoadGenerator
 public import ToolClient
 
-/// One line of a `stats` reply.
-public struct Statistic: Equatable, Sendable {
-    /// The statistic's name, as sent by the server.
-    public var name: String
-    /// The statistic's value, as sent by the server.
-    public var value: String
-}
-
 /// A blocking memcached client for the `kiln` subcommands, which sends one request at a time.
 public struct MemcachedClient: ~Copyable {
     /// The maximum length of a key in the protocol.
@@ -23,14 +15,14 @@ public struct MemcachedClient: ~Copyable {
     /// Connects to `address`, using `milliseconds` as the timeout for connecting, sending and
     /// receiving.
     public init(
-        to address: ServerAddress, within milliseconds: Int = 5_000
+        to address: ServerTarget, within milliseconds: Int = 5_000
     ) throws(ConsoleError) {
         server = address.description
-        connection = try BlockingConnection(to: address.target, within: milliseconds)
+        connection = try BlockingConnection(to: address, within: milliseconds)
     }
 
     /// Connects for an administrative command, even to a local node at its connection limit.
-    init(administering address: ServerAddress) throws(ConsoleError) {
+    init(administering address: ServerTarget) throws(ConsoleError) {
         server = address.description
         connection = try Self.connect(to: address, within: 5_000)
     }
@@ -39,22 +31,18 @@ public struct MemcachedClient: ~Copyable {
     ///
     /// Without TLS or a login, the node recognizes an administrator by the first command.
     private static func connect(
-        to address: ServerAddress, within milliseconds: Int
+        to address: ServerTarget, within milliseconds: Int
     ) throws(ConsoleError) -> BlockingConnection<ConsoleError> {
-        let target = address.target
         do throws(ConsoleError) {
-            return try BlockingConnection<ConsoleError>(to: target, within: milliseconds)
+            return try BlockingConnection<ConsoleError>(to: address, within: milliseconds)
         } catch let first {
             guard case .cannotConnect = first, address.security != .none else { throw first }
             do throws(ConsoleError) {
                 return try BlockingConnection<ConsoleError>(
-                    to: target, within: milliseconds, isReserved: true)
+                    to: address, within: milliseconds, isReserved: true)
             } catch { throw first }
         }
     }
-
-    /// The words that start a line in a `stats` reply, including `detail dump` and `cachedump`.
-    private static let statisticWords = ["STAT", "PREFIX", "ITEM"]
 
     /// Sends `stats <group>`, or plain `stats` if `group` is empty, and returns the statistics in
     /// the order received.
@@ -64,12 +52,8 @@ public struct MemcachedClient: ~Copyable {
         while true {
             let line = try replyLine()
             if line == "END" || line == "RESET" || line == "OK" { return statistics }
-            let words = line.split(separator: " ", maxSplits: 2, omittingEmptySubsequences: false)
-            guard words.count >= 2, Self.statisticWords.contains(String(words[0])) else {
-                throw unexpected(line)
-            }
-            statistics.append(
-                Statistic(name: String(words[1]), value: words.count > 2 ? String(words[2]) : ""))
+            guard let statistic = Statistic(line: line) else { throw unexpected(line) }
+            statistics.append(statistic)
             // As in memcached, `sizes_enable` and `sizes_disable` reply with one line and no `END`.
             if group == "sizes_enable" || group == "sizes_disable" { return statistics }
         }

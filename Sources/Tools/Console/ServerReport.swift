@@ -5,7 +5,7 @@ public import ToolClient
 
 /// The result of a standard memcached command: `stats`, `get`, `set` or `delete`.
 public struct ServerReport: Report {
-    let server: ServerAddress
+    let server: ServerTarget
     let rows: Table
     let members: [(String, JSONText)]
 
@@ -21,7 +21,7 @@ public struct ServerReport: Report {
 extension ServerReport {
     /// Creates the report of `kiln stats`, in whose JSON numeric statistics are numbers instead of
     /// strings.
-    public init(_ statistics: [Statistic], of group: String, from server: ServerAddress) {
+    public init(_ statistics: [Statistic], of group: String, from server: ServerTarget) {
         self.init(
             server: server,
             rows: Table(["NAME", "VALUE"], of: statistics) { [$0.name, $0.value] },
@@ -51,7 +51,7 @@ extension ServerReport {
     /// Creates the report of `kiln set` or `kiln delete`, with one status per key.
     ///
     /// The status is `stored`, `deleted` or `not_found`.
-    public init(changes: [(key: String, status: String)], on server: ServerAddress) {
+    public init(changes: [(key: String, status: String)], on server: ServerTarget) {
         let items = changes.map { key, status in
             JSONText.object([("key", .string(key)), ("status", .string(status))])
         }
@@ -67,7 +67,7 @@ extension ServerReport {
     /// TTL. The table has a column for the TTL only if it `isWide`.
     public init(
         found: [(key: String, item: FetchedItem?)], times: [String: TimeToLive] = [:],
-        isWide: Bool = false, on server: ServerAddress
+        isWide: Bool = false, on server: ServerTarget
     ) {
         var rows = Table(
             ["KEY", "FOUND", ">FLAGS", ">BYTES"] + (isWide ? [">TTL"] : []) + ["VALUE"])

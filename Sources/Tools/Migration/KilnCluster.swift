@@ -1,3 +1,4 @@
+import ToolClient
 import Console
 import MigrationRules
 
@@ -8,7 +9,7 @@ struct KilnCluster {
 
     static let unsettled = "some of Kiln's keys have no owner"
 
-    private let seed: ServerAddress
+    private let seed: ServerTarget
     /// The client addresses of the live members; empty for a standalone node.
     private var members: [String] = []
     /// The items that lost nodes may bring back; nil if they do not matter.
@@ -21,7 +22,7 @@ struct KilnCluster {
     private var membersAskedAt = 0.0
 
     /// Creates an unconnected cluster; `isTarget` is true if clients are moving to it.
-    init(seed: ServerAddress, isTarget: Bool) {
+    init(seed: ServerTarget, isTarget: Bool) {
         self.seed = seed
         absentItems = isTarget ? AbsentItems() : nil
     }
@@ -63,8 +64,8 @@ struct KilnCluster {
         }
     }
 
-    private func address(_ text: String) throws(MigrationError) -> ServerAddress {
-        guard let address = try? ServerAddress(text) else {
+    private func address(_ text: String) throws(MigrationError) -> ServerTarget {
+        guard let address = try? ServerTarget(text) else {
             throw .unexpectedReply(server: seed.description, reply: "a member at \(text)")
         }
         return address.under(seed.security)

@@ -49,10 +49,10 @@ final class Link: ReplySource {
     private var spoolStart = 0
 
     init(
-        to address: ServerAddress, within milliseconds: Int = 5_000, speaksBinary: Bool = false
+        to address: ServerTarget, within milliseconds: Int = 5_000, speaksBinary: Bool = false
     ) throws(MigrationError) {
         let connection = try BlockingConnection<MigrationError>(
-            to: address.target, within: milliseconds, speaksBinary: speaksBinary)
+            to: address, within: milliseconds, speaksBinary: speaksBinary)
         name = address.description
         channel = connection.channel
         sendLimit = address.security.tls == nil ? .max : Self.recordBytes

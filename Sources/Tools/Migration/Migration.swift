@@ -25,7 +25,7 @@ public final class Migration {
     let kiln = Pool(.kiln)
     var cluster: KilnCluster
     /// The memcached servers that cannot be reached.
-    private(set) var missing: [ServerAddress] = []
+    private(set) var missing: [ServerTarget] = []
     /// The smallest item size limit of Kiln's nodes.
     private(set) var itemLimit = 0
     var status: MigrationStatus
@@ -123,8 +123,7 @@ public final class Migration {
         display.forgetNotes()
     }
 
-    private func reconnect(_ address: ServerAddress, until deadline: Double) throws(MigrationError)
-    {
+    private func reconnect(_ address: ServerTarget, until deadline: Double) throws(MigrationError) {
         while true {
             do throws(MigrationError) {
                 return memcached.servers.append(try Server(address, .memcached, within: 1_000))

@@ -1,4 +1,5 @@
-public import Console
+public import ToolClient
+import Console
 public import MigrationRules
 
 /// The settings of `kiln migrate`.
@@ -14,9 +15,9 @@ public struct MigrationSettings: Sendable {
     }
 
     /// The memcached servers, with their credentials.
-    public var pool: [ServerAddress]
+    public var pool: [ServerTarget]
     /// Any Kiln node, with its credentials.
-    public var kiln: ServerAddress
+    public var kiln: ServerTarget
     /// The extent of the run.
     public var mode = Mode.follow
     /// The side that clients are leaving.
@@ -38,7 +39,7 @@ public struct MigrationSettings: Sendable {
     public static let serverLimit = Ledger.serverLimit
 
     /// Creates the default settings for a move from `pool` to `kiln`.
-    public init(pool: [ServerAddress], kiln: ServerAddress) {
+    public init(pool: [ServerTarget], kiln: ServerTarget) {
         self.pool = pool
         self.kiln = kiln
     }

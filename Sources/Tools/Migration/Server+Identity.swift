@@ -29,9 +29,9 @@ extension Server {
 
     /// Throws if the address stands for several servers; `listed` is the size of `--from`.
     func checkIsOneServer(of listed: Int) throws(MigrationError) {
-        if case .network(let host, let port) = address.target.location {
+        if case .network(let host, let port) = address.location {
             let found = Self.severalAddresses(of: host).map {
-                ServerAddress.network(host: $0, port: port).description
+                ServerTarget.network(host: $0, port: port).description
             }
             guard found.isEmpty else {
                 throw standsForSeveral("its name resolves to \(found.joined(separator: ","))")

@@ -20,7 +20,7 @@ final class Server {
         + " ElastiCache 1.6.17 or later and ElastiCache Serverless: see"
         + " docs/getting-started/migrating.md for another way to move"
 
-    let address: ServerAddress
+    let address: ServerTarget
     let side: Side
     let link: Link
     private(set) var settings = Statistics()
@@ -41,7 +41,7 @@ final class Server {
     private var binary: Link?
 
     /// Connects, and checks that the server can take part in a move.
-    init(_ address: ServerAddress, _ side: Side, within milliseconds: Int) throws(MigrationError) {
+    init(_ address: ServerTarget, _ side: Side, within milliseconds: Int) throws(MigrationError) {
         self.address = address
         self.side = side
         clock = ServerClock(followsTimer: side == .memcached)
@@ -140,9 +140,9 @@ final class Server {
     /// Reads only the time from the reply to ``requestStatistics()``.
     func refreshClock(sent: Double) throws(MigrationError) {
         while case let line = try link.line(), !line.equals("END") {
-            guard line.after("STAT ") != nil else { throw link.failure(line) }
-            guard let second = line.after("STAT time ")?.smallNumber else { continue }
-            clock.record(Int64(second), sent: sent, received: now())
+            guard let statistic = Statistic(line: line.text) else { throw link.failure(line) }
+            guard statistic.name == "time", let second = Int64(statistic.value) else { continue }
+            clock.record(second, sent: sent, received: now())
         }
     }
 

@@ -1,4 +1,5 @@
-public import Console
+public import ToolClient
+import Console
 import Glibc
 
 /// A list of memcached servers, as the settings of clients spell it.
@@ -21,7 +22,7 @@ public struct ServerList: Equatable, Sendable {
         "give HOST:PORT,HOST:PORT; a server can also be [IPV6]:PORT or /PATH"
 
     /// The servers, in the order of the list.
-    public private(set) var addresses: [ServerAddress] = []
+    public private(set) var addresses: [ServerTarget] = []
 
     /// Parses a list.
     ///
@@ -74,7 +75,7 @@ public struct ServerList: Equatable, Sendable {
         return isBracket(word) ? "" : word
     }
 
-    private static func entry(_ word: Substring) -> (ServerAddress, hasWeight: Bool)? {
+    private static func entry(_ word: Substring) -> (ServerTarget, hasWeight: Bool)? {
         let scheme = schemes.first(where: word.lowercased().hasPrefix) ?? ""
         var text = word.dropFirst(scheme.count)
         // Symfony can name further servers in the query.
@@ -84,7 +85,7 @@ public struct ServerList: Equatable, Sendable {
         if text.hasPrefix("/") || text.hasPrefix("unix:") {
             // PHP gives a socket the port 0.
             if text.hasSuffix(":0") { text.removeLast(2) }
-            return (try? ServerAddress(String(text))).map { ($0, false) }
+            return (try? ServerTarget(String(text))).map { ($0, false) }
         }
         if let address = network(text) { return (address, false) }
         guard let colon = text.lastIndex(of: ":"), UInt(text[colon...].dropFirst()) != nil,
@@ -94,8 +95,9 @@ public struct ServerList: Equatable, Sendable {
     }
 
     /// Parses a host with an optional port; the host must be a name or an IP address.
-    private static func network(_ text: Substring) -> ServerAddress? {
-        guard let address = try? ServerAddress(String(text)), case .network(let host, _) = address
+    private static func network(_ text: Substring) -> ServerTarget? {
+        guard let address = try? ServerTarget(String(text)),
+            case .network(let host, _) = address.location
         else { return nil }
         guard host.contains(":") else {
             let isName = host.allSatisfy { $0.isLetter || $0.isNumber || "-._".contains($0) }

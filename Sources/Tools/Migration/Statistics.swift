@@ -28,10 +28,8 @@ extension Statistics {
     /// Reads the reply from `link`.
     init(from link: Link) throws(MigrationError) {
         while case let line = try link.line(), !line.equals("END") {
-            guard let rest = line.after("STAT ") else { throw link.failure(line) }
-            let end = rest.position(of: 32) ?? rest.count
-            values[Bytes(rebasing: rest[..<end]).text] =
-                Bytes(rebasing: rest[min(end + 1, rest.count)...]).text
+            guard let statistic = Statistic(line: line.text) else { throw link.failure(line) }
+            values[statistic.name] = statistic.value
         }
     }
 

@@ -141,7 +141,7 @@ struct SetCommand: ParsableCommand {
     /// The size from which the server is asked for its limit before more input is read.
     private static let usualLimitBytes = 1 << 20
 
-    private func valueBytes(for address: ServerAddress) throws(ConsoleError) -> [UInt8] {
+    private func valueBytes(for address: ServerTarget) throws(ConsoleError) -> [UInt8] {
         if let value { return Array(value.utf8) }
         var input: [UInt8] = []
         try Terminal.readInput(into: &input, limit: Self.usualLimitBytes)

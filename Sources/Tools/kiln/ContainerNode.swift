@@ -1,3 +1,4 @@
+import ToolClient
 import CacheNode
 import Console
 import Glibc
@@ -43,19 +44,19 @@ struct ContainerNode {
     }
 
     /// The address of the node's admin pages; nil if they are off or their port is unknown.
-    var pages: ServerAddress? {
+    var pages: ServerTarget? {
         switch configuration.http {
         case .off: return nil
         case .address(let address): return Self.reachable(address.host, address.port ?? 0)
         case .automatic:
-            guard case .network(_, let client) = clients else { return nil }
+            guard case .network(_, let client)? = clients?.location else { return nil }
             let port = client + HTTPListening.portDistance
             return port <= 65_535 ? .network(host: "127.0.0.1", port: port) : nil
         }
     }
 
     /// The address for clients.
-    var clients: ServerAddress? {
+    var clients: ServerTarget? {
         if let path = configuration.unixSocketPath { return .unix(path: path) }
         return configuration.listen.first.flatMap {
             Self.reachable($0.host, $0.port ?? configuration.port)
@@ -63,7 +64,7 @@ struct ContainerNode {
     }
 
     /// Returns the address to connect to from inside the container; nil if the port is 0.
-    private static func reachable(_ host: String, _ port: Int) -> ServerAddress? {
+    private static func reachable(_ host: String, _ port: Int) -> ServerTarget? {
         guard port > 0 else { return nil }
         switch host {
         case "", "*", "0.0.0.0": return .network(host: "127.0.0.1", port: port)

@@ -1,3 +1,4 @@
+import ToolClient
 import ArgumentParser
 import Console
 import Glibc
@@ -9,7 +10,7 @@ struct ForceOption: ParsableArguments {
 
     /// Says what a node's stop would lose, and throws if a person has not confirmed that.
     func confirmStop(
-        of node: String?, _ client: inout MemcachedClient, _ server: ServerAddress
+        of node: String?, _ client: inout MemcachedClient, _ server: ServerTarget
     ) throws(ConsoleError) {
         guard let cost = try StopCost(of: node, asking: &client, at: server) else { return }
         try confirm(cost.text)

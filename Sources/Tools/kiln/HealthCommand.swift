@@ -1,3 +1,4 @@
+import ToolClient
 import ArgumentParser
 import Console
 
@@ -24,14 +25,14 @@ struct HealthCommand: ParsableCommand {
     var ready = false
 
     /// The default address of the admin pages.
-    static let defaultAddress = ServerAddress.network(host: "127.0.0.1", port: 31_211)
+    static let defaultAddress = ServerTarget.network(host: "127.0.0.1", port: 31_211)
 
     func run() throws {
         let node = pages == nil ? ContainerNode() : nil
         let (isHealthy, address) = try reporting { () throws(ConsoleError) in
             if let node { return (try node.isHealthy(), node.pages) }
             var address = Self.defaultAddress
-            if let pages { address = try ServerAddress(pages) }
+            if let pages { address = try ServerTarget(pages) }
             return (try HealthCheck.isHealthy(address), address)
         }
         guard isHealthy else {
@@ -44,7 +45,7 @@ struct HealthCommand: ParsableCommand {
     }
 
     /// Says whether the node serves its keys, in words that follow "healthy".
-    private static func readiness(at pages: ServerAddress?) -> (state: String, isServing: Bool) {
+    private static func readiness(at pages: ServerTarget?) -> (state: String, isServing: Bool) {
         let unknown = "; whether it is serving is unknown"
         guard let pages else { return ("\(unknown), because it has no admin pages", false) }
         do throws(ConsoleError) {

@@ -1,3 +1,4 @@
+import ToolClient
 import ArgumentParser
 import Console
 import Glibc
@@ -185,7 +186,7 @@ extension QueryOptions {
     /// Asks for a report that has the addresses of nodes, which its table shows as their names.
     fileprivate func withNames(
         _ kind: ClusterReport.Kind, _ request: [String], _ client: inout MemcachedClient,
-        _ server: ServerAddress
+        _ server: ServerTarget
     ) throws(ConsoleError) -> ClusterReport {
         var report = try ClusterReport(kind, try client.ask(request), server: server)
         if output == .table { report.use(try MemberNames(asking: &client, at: server)) }

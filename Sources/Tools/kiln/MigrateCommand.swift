@@ -61,7 +61,7 @@ struct MigrateCommand: ParsableCommand {
     @OptionGroup(title: "TLS and login for memcached") var pool: PoolSecurityOptions
 
     /// Returns the entries of `--from`.
-    private func servers() throws -> [ServerAddress] {
+    private func servers() throws -> [ServerTarget] {
         do { return try ServerList(from.joined(separator: ",")).addresses } catch {
             throw ValidationError(error.description)
         }

@@ -1,3 +1,4 @@
+import ToolClient
 import ArgumentParser
 import Console
 
@@ -25,14 +26,14 @@ struct ServerOption: ParsableArguments {
     var server: String?
 
     /// Returns the server's address with the client's credentials.
-    func address(_ client: ClientSecurityOptions) throws(ConsoleError) -> ServerAddress {
+    func address(_ client: ClientSecurityOptions) throws(ConsoleError) -> ServerTarget {
         let text = server ?? ClientVariable.server.value ?? "127.0.0.1:11211"
-        return try ServerAddress(text).under(client.withVariables.security)
+        return try ServerTarget(text).under(client.withVariables.security)
     }
 
     /// Calls `body` with the server's address, and reports its error with the likely cause.
     func reach(
-        _ client: ClientSecurityOptions, _ body: (ServerAddress) throws(ConsoleError) -> Void
+        _ client: ClientSecurityOptions, _ body: (ServerTarget) throws(ConsoleError) -> Void
     ) throws {
         try reporting { () throws(ConsoleError) in
             let address = try address(client)
@@ -55,7 +56,7 @@ struct QueryOptions: ParsableArguments {
 
     /// Connects to the server, calls `ask`, and prints the report that it returns.
     func show<Answer: Report>(
-        _ ask: (inout MemcachedClient, ServerAddress) throws(ConsoleError) -> Answer?
+        _ ask: (inout MemcachedClient, ServerTarget) throws(ConsoleError) -> Answer?
     ) throws {
         try server.reach(client) { address throws(ConsoleError) in
             var client = try MemcachedClient(to: address)

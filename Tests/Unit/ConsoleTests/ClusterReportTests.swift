@@ -1,9 +1,11 @@
+import Primitives
+import ToolClient
 import Testing
 
 @testable import Console
 
 @Suite struct ClusterReportTests {
-    private static let server = ServerAddress.network(host: "a", port: 1)
+    private static let server = ServerTarget.network(host: "a", port: 1)
 
     private static func report(_ kind: ClusterReport.Kind, _ json: String) throws -> ClusterReport {
         try ClusterReport(kind, Array(json.utf8), server: server)

@@ -1,3 +1,4 @@
+import ToolClient
 import Testing
 
 @testable import Console
@@ -17,7 +18,7 @@ struct ConsoleErrorTests {
     }
 
     @Test func theDefaultPeerPortIsRecognized() {
-        let address = ServerAddress.network(host: "a", port: 21_211)
+        let address = ServerTarget.network(host: "a", port: 21_211)
         let lost = ConsoleError.connectionLost(server: "a:21211", reason: "closed by the server")
         let error = lost.explained(at: address, command: "get")
         #expect("\(error)".contains("21211 is the default peer port") && error.exitCode == 75)

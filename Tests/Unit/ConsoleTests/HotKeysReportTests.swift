@@ -1,9 +1,11 @@
+import Primitives
+import ToolClient
 import Testing
 
 @testable import Console
 
 struct HotKeysReportTests {
-    private static let server = ServerAddress.network(host: "127.0.0.1", port: 11211)
+    private static let server = ServerTarget.network(host: "127.0.0.1", port: 11211)
 
     private static let answer = """
         {"schema_version":1,"window_ms":1000,"ops_per_s":344460.74,"bytes_per_s":41811419,\

@@ -5,7 +5,7 @@ import Testing
 @testable import ToolClient
 
 @Suite struct ReportTests {
-    private let server = ServerAddress.network(host: "::1", port: 11211)
+    private let server = ServerTarget.network(host: "::1", port: 11211)
 
     @Test func statisticsAsJSON() {
         let report = ServerReport(

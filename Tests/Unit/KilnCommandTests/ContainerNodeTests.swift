@@ -1,3 +1,4 @@
+import ToolClient
 import Console
 import Testing
 
@@ -7,11 +8,11 @@ import Testing
     struct Case: Sendable {
         var words: [String]
         var variables: [String: String] = [:]
-        var pages: ServerAddress?
-        var clients: ServerAddress?
+        var pages: ServerTarget?
+        var clients: ServerTarget?
     }
 
-    private static func local(_ port: Int) -> ServerAddress {
+    private static func local(_ port: Int) -> ServerTarget {
         .network(host: "127.0.0.1", port: port)
     }
 

@@ -1,3 +1,4 @@
+import ToolClient
 import Console
 import MigrationRules
 import Testing
@@ -5,7 +6,7 @@ import Testing
 @testable import Migration
 
 @Test func theStatusLineLabelsItsLagsAndTheRemainingClients() {
-    let node = ServerAddress.network(host: "cache1", port: 11_211)
+    let node = ServerTarget.network(host: "cache1", port: 11_211)
     var status = MigrationStatus(source: .memcached)
     (status.phase, status.lag, status.unloggedLag) = (.following, 0.081, 1)
     status.commandsPerSecond = 301

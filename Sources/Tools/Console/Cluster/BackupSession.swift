@@ -1,4 +1,5 @@
 // The steps of `kiln backup`: change the list, wait for the protection, and show it.
+public import ToolClient
 internal import Glibc
 
 /// The reply to `kiln backup`.
@@ -51,12 +52,12 @@ public struct BackupSession {
     /// The time that a node gets to apply a change that it has just reported.
     private static let applyingSeconds = 5
 
-    private let server: ServerAddress
+    private let server: ServerTarget
     /// The epoch of the change that the report must include.
     private var epoch = 0
 
     /// Creates a session with the node at `server`.
-    public init(at server: ServerAddress) { self.server = server }
+    public init(at server: ServerTarget) { self.server = server }
 
     /// Adds or removes percent-encoded prefixes, each with its `*`.
     public mutating func change(

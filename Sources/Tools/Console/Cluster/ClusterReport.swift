@@ -1,4 +1,5 @@
 // Reports of Kiln-specific commands, as JSON or as a table.
+public import ToolClient
 public import Primitives
 
 /// A node's reply to a `kiln` admin command, printable as a table or as JSON.
@@ -61,7 +62,7 @@ public struct ClusterReport: Report {
     private var answer: any ClusterAnswer
 
     /// Parses a node's answer.
-    public init(_ kind: Kind, _ answer: [UInt8], server: ServerAddress) throws(ConsoleError) {
+    public init(_ kind: Kind, _ answer: [UInt8], server: ServerTarget) throws(ConsoleError) {
         var answer = answer
         if let filter = kind.filter {
             let events = try EventsAnswer(json: answer, from: server).events

@@ -1,4 +1,5 @@
 // The progress of a drain, with an estimate of the remaining time.
+public import ToolClient
 public import Primitives
 
 /// Tracks a node's drain by watching its share of the hash ring shrink.
@@ -18,7 +19,7 @@ public struct DrainProgress: Report, Equatable {
     ///
     /// - Throws: ``ConsoleError`` if the reply is invalid, or the drain has stopped early.
     public mutating func note(
-        _ answer: [UInt8], after seconds: Double, from server: ServerAddress
+        _ answer: [UInt8], after seconds: Double, from server: ServerTarget
     ) throws(ConsoleError) {
         let answer = try RebalancingAnswer(json: answer, from: server)
         let member = answer.members.first { $0.name == name }

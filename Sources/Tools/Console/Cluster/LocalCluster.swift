@@ -166,7 +166,7 @@ public final class LocalCluster {
         nearNodes[number] = try ProcessSupervisor.start { () throws(ConsoleError) in
             try spawn(words, output: "\(directory)/log-near-\(number)")
         }
-        let address = try ServerAddress(nearPath(number))
+        let address = try ServerTarget(nearPath(number))
         try wait(for: "node near-\(number)") {
             do throws(ConsoleError) { _ = try MemcachedClient(to: address) } catch { return false }
             return true
@@ -209,7 +209,7 @@ public final class LocalCluster {
     ///
     /// It checks by writing 100 keys through node `number`.
     func awaitWrites(asking number: Int, since start: Int64) throws(ConsoleError) -> Int64 {
-        let address = try ServerAddress(address(number))
+        let address = try ServerTarget(address(number))
         return try wait(for: "the cluster", since: start) { () throws(ConsoleError) in
             var client = try MemcachedClient(to: address)
             for key in 0..<100 {
@@ -224,7 +224,7 @@ public final class LocalCluster {
 
     /// Returns a key with the prefix that node `number` owns.
     func key(beginning prefix: String, ownedBy number: Int) throws(ConsoleError) -> String {
-        let server = try ServerAddress(address(number))
+        let server = try ServerTarget(address(number))
         var client = try MemcachedClient(to: server)
         let reply = try client.locate((1...100).map { "\(prefix)\($0)" })
         let keys = try LocationsAnswer(json: reply, from: server).keys
@@ -251,7 +251,7 @@ public final class LocalCluster {
     private func ask<Answer: Decodable>(
         _ number: Int, _ words: [String], for type: Answer.Type
     ) throws(ConsoleError) -> Answer {
-        let server = try ServerAddress(address(number))
+        let server = try ServerTarget(address(number))
         var client = try MemcachedClient(to: server)
         return try Answer(json: try client.ask(words), from: server)
     }

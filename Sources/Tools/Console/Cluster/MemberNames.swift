@@ -1,3 +1,5 @@
+public import ToolClient
+
 /// The names of a cluster's members, for reports in which nodes appear by their client addresses.
 public struct MemberNames: Equatable, Sendable {
     private var names: [String: String] = [:]
@@ -9,7 +11,7 @@ public struct MemberNames: Equatable, Sendable {
     ///
     /// - Throws: ``ConsoleError`` if the connection fails or the reply is invalid.
     public init(
-        asking client: inout MemcachedClient, at server: ServerAddress
+        asking client: inout MemcachedClient, at server: ServerTarget
     ) throws(ConsoleError) {
         guard let answer = try client.askIfPossible(["members"]) else { return }
         // A dead member may have had the address of a live one.

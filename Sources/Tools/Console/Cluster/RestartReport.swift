@@ -2,7 +2,7 @@
 public import Primitives
 import Glibc
 import LoadGenerator
-import ToolClient
+public import ToolClient
 
 /// The result of a restart in place.
 public struct RestartReport: Report {
@@ -27,7 +27,7 @@ public struct RestartReport: Report {
 
         var text: String {
             let address =
-                port == 0 ? name : ServerAddress.network(host: name, port: port).description
+                port == 0 ? name : ServerTarget.network(host: name, port: port).description
             return printable(address) + (tls ? " (TLS)" : "")
         }
     }
@@ -45,7 +45,7 @@ public struct RestartReport: Report {
     public let json: JSONText
     private let status: Status
 
-    private init(_ answer: [UInt8], from server: ServerAddress) throws(ConsoleError) {
+    private init(_ answer: [UInt8], from server: ServerTarget) throws(ConsoleError) {
         json = .written(answer)
         status = try Status(json: answer, from: server)
     }
@@ -56,7 +56,7 @@ public struct RestartReport: Report {
     ///
     /// - Throws: ``ConsoleError/restartFailed(server:reason:)`` if the node refuses or gives up.
     public static func restart(
-        at server: ServerAddress, confirm: (String) throws(ConsoleError) -> Void = { _ in }
+        at server: ServerTarget, confirm: (String) throws(ConsoleError) -> Void = { _ in }
     ) throws(ConsoleError) -> RestartReport {
         var client = try MemcachedClient(administering: server)
         if let members = try client.askIfPossible(["members"]),
@@ -74,7 +74,7 @@ public struct RestartReport: Report {
 
     /// Returns true if a node says that a restart would cost its items now.
     static func wouldDiscardItems(
-        _ client: inout MemcachedClient, _ server: ServerAddress
+        _ client: inout MemcachedClient, _ server: ServerTarget
     ) throws(ConsoleError) -> Bool {
         guard let answer = try client.askIfPossible(["restart", "status"]) else { return false }
         return try Status(json: answer, from: server).wouldDiscard == true
@@ -88,7 +88,7 @@ public struct RestartReport: Report {
 
     /// Restarts the member `name` at `server` through `relay`, which decides who may do that.
     static func restart(
-        _ name: String, at server: ServerAddress, through relay: ServerAddress
+        _ name: String, at server: ServerTarget, through relay: ServerTarget
     ) throws(ConsoleError) -> RestartReport {
         var client = try MemcachedClient(administering: server)
         var report = try ask(["restart", "status"], &client, server)
@@ -107,7 +107,7 @@ public struct RestartReport: Report {
 
     /// Waits for the end of the restart that `first` reports.
     private static func follow(
-        _ first: RestartReport, _ client: inout MemcachedClient, _ server: ServerAddress
+        _ first: RestartReport, _ client: inout MemcachedClient, _ server: ServerTarget
     ) throws(ConsoleError) -> RestartReport {
         var report = first
         let (attempt, end) = (report.status.attempt, seconds + timeoutSeconds)
@@ -131,7 +131,7 @@ public struct RestartReport: Report {
     ///
     /// The node answers on the same connection even if its new settings close that connection.
     private static func poll(
-        _ client: inout MemcachedClient, _ server: ServerAddress
+        _ client: inout MemcachedClient, _ server: ServerTarget
     ) throws(ConsoleError) -> RestartReport {
         usleep(pollMicroseconds)
         // The pause outlasts the usual timeout if many items are copied.
@@ -146,7 +146,7 @@ public struct RestartReport: Report {
     }
 
     private static func ask(
-        _ words: [String], _ client: inout MemcachedClient, _ server: ServerAddress
+        _ words: [String], _ client: inout MemcachedClient, _ server: ServerTarget
     ) throws(ConsoleError) -> RestartReport {
         do throws(ConsoleError) {
             return try RestartReport(client.ask(words), from: server)
@@ -163,7 +163,7 @@ public struct RestartReport: Report {
 
     /// Asks for the status on a new connection, after a crash or from an older release.
     private static func reconnect(
-        _ client: inout MemcachedClient, to server: ServerAddress
+        _ client: inout MemcachedClient, to server: ServerTarget
     ) throws(ConsoleError) -> RestartReport {
         let end = seconds + reconnectSeconds
         while true {
@@ -185,22 +185,22 @@ public struct RestartReport: Report {
     }
 
     /// Returns the addresses at which a client of `previous` may reach the new process.
-    func addresses(after previous: ServerAddress) -> [ServerAddress] {
+    func addresses(after previous: ServerTarget) -> [ServerTarget] {
         var host = "127.0.0.1"
-        if case .network(let name, _) = previous.target.location { host = name }
-        return (status.listeners ?? []).flatMap { listener -> [ServerAddress] in
+        if case .network(let name, _) = previous.location { host = name }
+        return (status.listeners ?? []).flatMap { listener -> [ServerTarget] in
             var security = previous.security
             if !listener.tls { security.tls = nil }
             if status.accounts == false { security.login = [] }
             guard listener.port > 0 else {
-                return [ServerAddress.unix(path: listener.name).under(security)]
+                return [ServerTarget.unix(path: listener.name).under(security)]
             }
             guard !listener.tls || security.tls != nil else { return [] }
-            return [ServerAddress.network(host: host, port: listener.port).under(security)]
+            return [ServerTarget.network(host: host, port: listener.port).under(security)]
         }
     }
 
-    private static func failure(_ server: ServerAddress, _ reason: String) -> ConsoleError {
+    private static func failure(_ server: ServerTarget, _ reason: String) -> ConsoleError {
         .restartFailed(server: server.description, reason: reason)
     }
 

@@ -1,4 +1,5 @@
 // Restarts all nodes of a cluster in place, one at a time.
+public import ToolClient
 public import Primitives
 import Glibc
 
@@ -19,7 +20,7 @@ public struct RollingRestart: Report {
     ///
     /// - Throws: ``ConsoleError`` at the first failure; the remaining nodes are not restarted.
     public init(
-        at server: ServerAddress, confirm: (String) throws(ConsoleError) -> Void,
+        at server: ServerTarget, confirm: (String) throws(ConsoleError) -> Void,
         progress: (String) throws(ConsoleError) -> Void
     ) throws(ConsoleError) {
         guard let view = try MembersAnswer.ofMember(at: server) else {
@@ -48,7 +49,7 @@ public struct RollingRestart: Report {
                 try show(member, "skipped: \(reason)")
                 continue
             }
-            let address = try ServerAddress(member.client).under(server.security)
+            let address = try ServerTarget(member.client).under(server.security)
             let relay = relays.first(where: Self.answers) ?? address
             let report = try RestartReport.restart(member.name, at: address, through: relay)
             relays += report.addresses(after: server)
@@ -61,7 +62,7 @@ public struct RollingRestart: Report {
                     reason: "\(harm); see its log (no further node was restarted)")
             }
             let remaining = members[(number + 1)...].filter { $0.client != $0.peer }.compactMap {
-                try? ServerAddress($0.client).under(server.security)
+                try? ServerTarget($0.client).under(server.security)
             }
             let witnesses = [address] + report.addresses(after: address) + remaining
             guard let witness = witnesses.first(where: Self.answers) else { continue }
@@ -72,12 +73,12 @@ public struct RollingRestart: Report {
 
     /// Asks each member what its restart would cost, and calls `confirm` if that is any items.
     private static func confirmLosses(
-        of members: [MembersAnswer.Member], _ server: ServerAddress,
+        of members: [MembersAnswer.Member], _ server: ServerTarget,
         _ confirm: (String) throws(ConsoleError) -> Void
     ) throws(ConsoleError) {
         var names: [String] = []
         for member in members where member.inRing && reasonToSkip(member) == nil {
-            let address = try ServerAddress(member.client).under(server.security)
+            let address = try ServerTarget(member.client).under(server.security)
             // A member that does not answer is reported when its turn comes.
             guard answers(address) else { continue }
             var client = try MemcachedClient(administering: address)
@@ -88,7 +89,7 @@ public struct RollingRestart: Report {
     }
 
     /// Returns true if a node at `server` answers this command.
-    private static func answers(_ server: ServerAddress) -> Bool {
+    private static func answers(_ server: ServerTarget) -> Bool {
         (try? MembersAnswer(at: server)) != nil
     }
 
@@ -99,7 +100,7 @@ public struct RollingRestart: Report {
 
     /// Waits until the node at `server` finds the cluster ready for the next restart.
     private static func awaitReturn(
-        of member: MembersAnswer.Member, at server: ServerAddress
+        of member: MembersAnswer.Member, at server: ServerTarget
     ) throws(ConsoleError) {
         let end = RestartReport.seconds + settlingSeconds
         while let obstacle = try MembersAnswer(at: server).obstacle(after: member) {
@@ -129,13 +130,13 @@ public struct RollingRestart: Report {
 }
 
 extension MembersAnswer {
-    init(at server: ServerAddress) throws(ConsoleError) {
+    init(at server: ServerTarget) throws(ConsoleError) {
         var client = try MemcachedClient(administering: server)
         self = try MembersAnswer(json: client.ask(["members"]), from: server)
     }
 
     /// Returns the answer of a cluster member, or nil if the node is standalone.
-    fileprivate static func ofMember(at server: ServerAddress) throws(ConsoleError)
+    fileprivate static func ofMember(at server: ServerTarget) throws(ConsoleError)
         -> MembersAnswer?
     {
         do throws(ConsoleError) { return try MembersAnswer(at: server) } catch {

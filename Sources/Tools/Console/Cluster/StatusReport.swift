@@ -1,4 +1,5 @@
 // The screen of `kiln status`.
+public import ToolClient
 public import Primitives
 
 /// A node's verdict on the cache, with a finding for each question.
@@ -19,8 +20,7 @@ public struct StatusReport: Report {
     private let options: String
 
     /// Parses a node's answer; `options` are added to the commands that it advises.
-    public init(_ reply: [UInt8], from server: ServerAddress, options: String) throws(ConsoleError)
-    {
+    public init(_ reply: [UInt8], from server: ServerTarget, options: String) throws(ConsoleError) {
         json = .written(reply)
         answer = try Answer(json: reply, from: server)
         self.options = options

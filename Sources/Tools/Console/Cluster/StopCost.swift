@@ -1,4 +1,5 @@
 // Asks what a node's stop would cost, before `kiln leave` or `kiln drain` acts.
+public import ToolClient
 
 /// The items that a cluster would lose if one of its nodes stopped now.
 public struct StopCost: Decodable, Sendable {
@@ -10,7 +11,7 @@ public struct StopCost: Decodable, Sendable {
     ///
     /// - Throws: ``ConsoleError`` if the connection fails or the reply is invalid.
     public init?(
-        of node: String?, asking client: inout MemcachedClient, at server: ServerAddress
+        of node: String?, asking client: inout MemcachedClient, at server: ServerTarget
     ) throws(ConsoleError) {
         let answer: [UInt8]
         do {

@@ -1,3 +1,4 @@
+import ToolClient
 import LoadGenerator
 
 /// The step of `kiln demo` in which a program reads a key from a near node's shared memory.
@@ -32,7 +33,7 @@ struct NearDemo {
 
     /// Returns the median nanoseconds of a read from a cluster node.
     private func timeNetwork(_ number: Int) throws(ConsoleError) -> Double {
-        var client = try MemcachedClient(to: ServerAddress(cluster.address(number)))
+        var client = try MemcachedClient(to: ServerTarget(cluster.address(number)))
         var times: [Int64] = []
         for _ in 0..<Self.networkReads {
             let began = LocalCluster.now

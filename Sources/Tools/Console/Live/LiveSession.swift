@@ -1,6 +1,6 @@
 import Glibc
 import LoadGenerator
-import ToolClient
+public import ToolClient
 
 /// `kiln top`: polls a node and shows its answers.
 public struct LiveSession: Sendable {
@@ -10,10 +10,10 @@ public struct LiveSession: Sendable {
     public var keys = 100
     /// The number of polls after which to exit if the output is not a terminal; nil for no limit.
     public var answers: Int?
-    private let address: ServerAddress
+    private let address: ServerTarget
 
     /// Creates a session with the node at `address`.
-    public init(_ address: ServerAddress) { self.address = address }
+    public init(_ address: ServerTarget) { self.address = address }
 
     /// Runs the interactive display on a terminal, and otherwise prints one line of JSON per poll.
     public func run() throws(ConsoleError) {

@@ -21,10 +21,10 @@ final class LockKeeper: Sendable {
     let token: UInt64
     let seconds: Int
     /// The nodes through which the lock can be renewed.
-    private let servers: [ServerAddress]
+    private let servers: [ServerTarget]
     private let state: Mutex<LockState>
 
-    init(name: String, token: UInt64, seconds: Int, servers: [ServerAddress], end: Int64) {
+    init(name: String, token: UInt64, seconds: Int, servers: [ServerTarget], end: Int64) {
         self.name = name
         self.token = token
         self.seconds = seconds
@@ -72,7 +72,7 @@ final class LockKeeper: Sendable {
     /// Renews the lock through one node, and returns true if the node answered.
     ///
     /// The timeout is a sixth of the lock's TTL, which leaves time to try two other nodes.
-    private func renew(by server: ServerAddress, _ kept: inout MemcachedClient?) -> Bool {
+    private func renew(by server: ServerTarget, _ kept: inout MemcachedClient?) -> Bool {
         let (asked, patience) = (Self.now, seconds * 1_000 / 6)
         do throws(ConsoleError) {
             if kept == nil { kept = try MemcachedClient(to: server, within: patience) }

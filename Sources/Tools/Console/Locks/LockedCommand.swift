@@ -1,3 +1,4 @@
+public import ToolClient
 import Glibc
 
 /// Implements `kiln lock`, which runs a command while holding a cluster-wide lock.
@@ -11,7 +12,7 @@ public struct LockedCommand: Sendable {
     /// The program and its arguments.
     public var words: [String]
     /// The first node to ask, which also supplies the addresses of the other nodes.
-    public var server: ServerAddress
+    public var server: ServerTarget
 
     /// The exit code if the lock was not available or was lost.
     public static let unavailable: Int32 = 75
@@ -28,7 +29,7 @@ public struct LockedCommand: Sendable {
 
     /// Creates a command.
     public init(
-        name: String, seconds: Int, waitSeconds: Int, words: [String], server: ServerAddress
+        name: String, seconds: Int, waitSeconds: Int, words: [String], server: ServerTarget
     ) {
         self.name = name
         self.seconds = seconds
@@ -49,18 +50,18 @@ public struct LockedCommand: Sendable {
     }
 
     /// Returns the other members' client addresses, for use if the first node fails.
-    private func otherNodes() -> [ServerAddress] {
+    private func otherNodes() -> [ServerTarget] {
         do throws(ConsoleError) {
             var client = try MemcachedClient(to: server)
             let answer = try client.ask(["members"])
             return try MembersAnswer(json: answer, from: server).members
                 .filter { $0.state == "alive" && $0.client != $0.peer }
-                .compactMap { try? ServerAddress($0.client).under(server.security) }
+                .compactMap { try? ServerTarget($0.client).under(server.security) }
                 .filter { $0 != server }
         } catch { return [] }
     }
 
-    private func acquire(_ servers: [ServerAddress]) throws(ConsoleError) -> LockKeeper? {
+    private func acquire(_ servers: [ServerTarget]) throws(ConsoleError) -> LockKeeper? {
         let request = (0..<3).map { _ in
             String(UInt64.random(in: 1 << 60...UInt64.max) >> 24, radix: 16)
         }.joined()
@@ -108,7 +109,7 @@ public struct LockedCommand: Sendable {
     /// The client counts the TTL from when it sent the request. After a long wait little of that
     /// may be left, so the lock is renewed first.
     private func keeper(
-        _ token: UInt64, _ servers: [ServerAddress], _ client: inout MemcachedClient, asked: Int64
+        _ token: UInt64, _ servers: [ServerTarget], _ client: inout MemcachedClient, asked: Int64
     ) throws(ConsoleError) -> LockKeeper? {
         var from = asked
         if LockKeeper.now - asked > 100_000_000 {

@@ -77,12 +77,11 @@ private final class Asker {
         do throws(LoadError) {
             var hits: UInt64?
             while let line = try connection?.readLine(), line != "END" {
-                let words = line.split(separator: " ")
-                guard words.first == "STAT" else {
+                guard let statistic = Statistic(line: line) else {
                     connection = nil
                     return nil
                 }
-                if words.count == 3, words[1] == "get_hits" { hits = UInt64(words[2]) }
+                if statistic.name == "get_hits" { hits = UInt64(statistic.value) }
             }
             let now = monotonicNanoseconds()
             return hits.map { HitCount(at: now, hits: $0) }

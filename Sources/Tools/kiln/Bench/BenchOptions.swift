@@ -51,7 +51,7 @@ struct TargetOptions: ParsableArguments {
             let security = try client.security
             var targets: [ServerTarget] = []
             for word in server.split(separator: ",", omittingEmptySubsequences: false) {
-                var target = try ServerAddress(String(word)).under(security).target
+                var target = try ServerTarget(String(word)).under(security)
                 target.name = String(word)
                 targets.append(target)
             }

@@ -1,15 +1,7 @@
-import LoadGenerator
+// Reads the address of a node's client port, as in `--server`.
 public import ToolClient
 
-/// The address of a node's client port, as in `--server`.
-public enum ServerAddress: Equatable, Sendable {
-    /// A TCP host name or IP address, and a port.
-    case network(host: String, port: Int)
-    /// A unix socket.
-    case unix(path: String)
-    /// An address with credentials.
-    indirect case protected(ServerAddress, ClientSecurity)
-
+extension ServerTarget {
     /// memcached's port, which is the default.
     public static let defaultPort = 11211
     /// The maximum size of a unix socket path, including its terminator (unix(7)).
@@ -28,29 +20,6 @@ public enum ServerAddress: Equatable, Sendable {
         } else {
             throw .malformedServer(text)
         }
-    }
-
-    /// The credentials for the server.
-    public var security: ClientSecurity {
-        if case .protected(_, let security) = self { security } else { .none }
-    }
-
-    /// The address converted to the load generator's `ServerTarget` type.
-    public var target: ServerTarget {
-        switch self {
-        case .network(let host, let port):
-            return ServerTarget(name: description, location: .network(host: host, port: port))
-        case .unix(let path): return ServerTarget(name: description, location: .unix(path: path))
-        case .protected(let address, let security):
-            var target = address.target
-            target.security = security
-            return target
-        }
-    }
-
-    /// Returns the same address with credentials.
-    public func under(_ security: ClientSecurity) -> ServerAddress {
-        security == .none ? self : .protected(self, security)
     }
 
     /// Splits a network address into host and port, or returns nil if it is malformed.
@@ -76,17 +45,5 @@ public enum ServerAddress: Equatable, Sendable {
     private static func portNumber(_ text: Substring) -> Int? {
         guard let port = Int(text), (1...65535).contains(port) else { return nil }
         return port
-    }
-}
-
-extension ServerAddress: CustomStringConvertible {
-    /// The address in the form of `--server`.
-    public var description: String {
-        switch self {
-        case .network(let host, let port):
-            host.contains(":") ? "[\(host)]:\(port)" : "\(host):\(port)"
-        case .unix(let path): path
-        case .protected(let address, _): address.description
-        }
     }
 }
