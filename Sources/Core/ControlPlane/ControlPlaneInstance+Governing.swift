@@ -202,11 +202,7 @@ extension ControlPlaneInstance {
 
     /// Returns true if a node's release is too old for it to be a member.
     func isTooOld(_ known: SWIMInstance.Member) -> Bool {
-        let (release, hasBackups) = (
-            settings.release, state.topology?.ring.backups.isEmpty == false
-        )
-        return known.metadata.protocolVersion
-            < (hasBackups ? release.backupsVersion : release.oldestVersion)
+        known.metadata.protocolVersion < settings.release.oldestVersion
     }
 
     /// Returns true if every member's release has the feature of a protocol version.

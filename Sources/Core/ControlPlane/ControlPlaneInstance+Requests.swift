@@ -35,7 +35,6 @@ extension ControlPlaneInstance {
         case .afterOutage(let setting): command = .afterOutage(setting)
         case .clientRouting(let routing): command = .clientRouting(routing)
         case .backUp(let added, let removed):
-            guard supports(settings.release.backupsVersion) else { return refuse(.olderRelease) }
             command = .backUp(adding: added, removing: removed)
         case .retire: command = .retire(id)
         case .split(let mark): command = .split(mark)

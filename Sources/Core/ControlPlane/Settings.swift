@@ -115,8 +115,6 @@ public struct Release: Equatable, Sendable {
     public var number: UInt32 = 0
     /// The oldest protocol version that a node must support to be admitted.
     public var oldestVersion: UInt16 = 1
-    /// The protocol version that a node must support while the cluster has backups.
-    public var backupsVersion: UInt16 = 1
 }
 
 /// The times that a node gets for the steps of a graceful stop.

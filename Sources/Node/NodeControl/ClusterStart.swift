@@ -106,9 +106,8 @@ package final class ClusterStart {
         settings.movesItems = true
         settings.voters = told.voters
         settings.protocolVersion = PeerVersions.newest
-        settings.release.number = ReleaseText.number(of: KilnVersion.current)
+        settings.release.number = ReleaseText.ownNumber
         settings.release.oldestVersion = PeerVersions.oldest
-        settings.release.backupsVersion = PeerVersions.backups
         settings.stop.drainMilliseconds = told.drainMilliseconds
         if told.keepsItems && told.dataDirectory != nil { settings.stop.lingerMilliseconds = 1_000 }
         var effects: [ControlPlaneInstance.Effect] = []

@@ -336,19 +336,8 @@ def test_the_command_shows_the_protection_and_refuses_mistakes():
         assert backup(alone).returncode == 1
 
 
-def test_backups_wait_until_every_member_has_them(monkeypatch):
-    with Cluster([1, 1]) as cluster:
-        with monkeypatch.context() as patch:
-            patch.setenv("UNSAFE_FOR_TESTS_ONLY_KILN", "former-protocol")
-            cluster.weights.append(1)
-            cluster.nodes.append(cluster._start(2))
-        cluster.await_ring(3)
-        result = backup(cluster.nodes[0], "a*")
-        assert result.returncode != 0 and "older release" in result.stderr
-
-
-def test_a_restart_into_the_previous_release_is_refused_while_there_are_backups(tmp_path):
-    # The check of the previous release does not return its settings.
+def test_a_restart_into_a_release_that_is_too_old_is_refused(tmp_path):
+    # The check of 0.2.0 does not return its settings.
     previous = tmp_path / "previous"
     previous.write_text(f'#!/bin/sh\n{kiln_binary()} "$@" | grep -vx kiln-heir-settings\n')
     previous.chmod(0o755)
@@ -357,5 +346,18 @@ def test_a_restart_into_the_previous_release_is_refused_while_there_are_backups(
         assert backup(node, "session:*", "--wait").returncode == 0
         fill(node, SESSIONS)
         node.install(previous)
-        assert "cannot run in a cluster that has backups" in refusal(node)
+        assert "is older than 0.3.0" in refusal(node)
+        assert missing(node, SESSIONS) == []
+
+
+def test_a_restart_from_a_release_that_is_too_old_is_refused(tmp_path):
+    # 0.2.0 passes no settings to the check of its heir.
+    heir = tmp_path / "heir"
+    heir.write_text(f'#!/bin/sh\nexec env -u _KILN_SETTINGS {kiln_binary()} "$@"\n')
+    heir.chmod(0o755)
+    with InstalledCluster([1, 1]) as cluster:
+        node = cluster.nodes[1]
+        fill(node, SESSIONS)
+        node.install(heir)
+        assert "upgrade the whole cluster to Kiln 0.3.0 first" in refusal(node)
         assert missing(node, SESSIONS) == []

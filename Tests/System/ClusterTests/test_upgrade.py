@@ -76,8 +76,6 @@ def test_an_upgrade_node_by_node_under_load_loses_nothing(monkeypatch: pytest.Mo
                 (former,) = {int(version) for version in spoken(cluster, 0).values()}
         newest = wait_until(lambda: spoken(cluster, 2).get("n1"), "the last one has reached the others")
         assert int(newest) >= former > 0
-        # Two real releases may speak the same version; the imitation never does.
-        assert int(newest) > former or "KILN_FORMER_BINARY" in os.environ
 
 
 def refused(node: Node) -> float:

@@ -159,12 +159,6 @@ import Testing
         #expect(leader.see(seconds: 100, balancer) == .anyNode)
     }
 
-    @Test func nothingIsStoredWhileAMemberRunsTheFormerRelease() {
-        var leader = Leader()
-        leader.view.hasFormerRelease = true
-        #expect(leader.see { [Self.listed("k\($0 % 300)")] } == .unknown)
-    }
-
     @Test(arguments: [GeneratedClient.Library.gomemcache, .dalli])
     func aShorterListIsNeverReportedAsFollowed(library: GeneratedClient.Library) {
         var cluster = LearningCluster(
@@ -178,13 +172,11 @@ import Testing
         }
     }
 
-    @Test(arguments: [true, false])
-    func aVariantOfAHashWaitsForTheUpgrade(hasFormerRelease: Bool) {
+    @Test func aVariantOfAHashIsFollowed() {
         let client = GeneratedClient(.pylibmc, servers: [0, 1, 2], prefix: "jürgen:")
         var cluster = LearningCluster(nodes: 3, [client], rate: 150)
-        cluster.view.hasFormerRelease = hasFormerRelease
         cluster.run(seconds: 45)
         #expect(cluster.report.function.text == "oaatsigned-mod-3")
-        #expect(cluster.report.state == (hasFormerRelease ? .formerRelease : .following))
+        #expect(cluster.report.state == .following)
     }
 }

@@ -150,17 +150,6 @@ import Testing
         #expect(try next(1).text == "md \(key)\r\n")
     }
 
-    @Test func anOwnerOfThePreviousReleaseGetsNoNewFlags() throws {
-        var members = bench.table.topology.members
-        for index in members.indices { members[index].protocolVersion = PeerVersions.oldest }
-        try bench.install(bench.table.topology.changing(members: members))
-        bench.close(1)
-        bench.forward("touch \(key) 60\r\n", of: client, to: 1)
-        pass(1_000)
-        bench.open(1)
-        #expect(try next(1).text == "md \(key)\r\n")
-    }
-
     @Test(arguments: [
         (["touch KEY 60", "gat 60 KEY"], [" Z60"]), (["mg KEY T5"], [" Z5"]),
         (["cas KEY 0 0 1 7\r\nx", "ms KEY 1 C8\r\nx", "touch KEY 9"], [" C7", " C8", " Z9"]),

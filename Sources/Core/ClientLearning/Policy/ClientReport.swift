@@ -26,7 +26,7 @@ public enum FollowState: UInt8, CaseIterable, Sendable {
     case unlisted
     /// The follow mode is `observe`.
     case observing
-    /// A member runs a release that cannot follow the clients' rule.
+    /// A member runs a release that cannot follow the clients' rule; only 0.3.0 reports this.
     case formerRelease
     /// The last crossing was too recent.
     case recentCrossing

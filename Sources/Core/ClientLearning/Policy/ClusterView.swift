@@ -31,8 +31,6 @@ public struct ClusterView: Equatable, Sendable {
     public var obstacle: FollowState?
     /// The cluster's verdict on how its clients connect.
     public var routing = ClientRouting.unknown
-    /// True if a member runs a release without address bounds, or the hashes that came with them.
-    public var hasFormerRelease = false
     /// The earliest time for the next crossing.
     public var nextCrossing = Instant(nanoseconds: .min)
 

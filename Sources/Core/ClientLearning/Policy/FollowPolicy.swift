@@ -43,9 +43,6 @@ struct FollowPolicy: Sendable {
         let since = betterSince ?? now
         betterSince = since
         if let obstacle = cluster.obstacle { return Verdict(state: obstacle) }
-        if cluster.hasFormerRelease, proposal.function.rules.contains(where: \.hash.isVariant) {
-            return Verdict(state: .formerRelease)
-        }
         if let member = unlisted(by: proposal, cluster) {
             let isRunning = cluster.owners.contains { $0.id == member }
             let end = since.advanced(by: isRunning ? times.afterLoss : times.keepsAbsentHomes)

@@ -31,9 +31,7 @@ struct RoutingPolicy: Sendable {
         // Keys move while clients fail over.
         if cluster.outage != nil, found != .byKey { found = .unknown }
         if found != latest.routing { latest = (found, now) }
-        guard found != cluster.routing, found != .unknown, !cluster.hasFormerRelease else {
-            return nil
-        }
+        guard found != cluster.routing, found != .unknown else { return nil }
         let held = latest.since.duration(to: now)
         guard cluster.routing != .byKey else {
             return found == .anyNode && held >= times.confirmsAnyNode ? found : nil

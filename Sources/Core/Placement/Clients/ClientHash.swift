@@ -59,7 +59,7 @@ public enum ClientHash: UInt8, CaseIterable, Sendable {
         }
     }
 
-    /// True if the hash is a variant, which Kiln 0.2.0 does not know.
+    /// True if the hash is a variant of another.
     public var isVariant: Bool { self != plain }
 
     /// The name in the text form of a rule.

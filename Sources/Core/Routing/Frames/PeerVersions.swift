@@ -8,19 +8,11 @@
 /// before using a feature; receivers need not, because messages are self-describing.
 public enum PeerVersions {
     /// The version of the previous release; each release raises it.
-    public static let oldest: UInt16 = 14
+    public static let oldest: UInt16 = 18
     /// The release that introduced ``oldest``, and that still serves with the ones before it.
-    public static let oldestRelease = "0.2.0"
-    /// Lets nodes with and without a cluster key work together while the cluster gets its key.
-    public static let optionalKeys: UInt16 = 15
-    /// Lets an owed delete spare items by their age or expiry (the flags `W`, `Y` and `Z`).
-    public static let sparingDeletes: UInt16 = 16
-    /// Lets a reopened address hide older values, and adds the hashes of keys that are not ASCII.
-    public static let addressBounds: UInt16 = 17
-    /// Lets a cluster back up chosen keys.
-    public static let backups: UInt16 = 18
-    /// The newest version that this release supports.
-    public static let latest = backups
+    public static let oldestRelease = "0.3.0"
+    /// The newest version that this release supports; each new message gets a named number here.
+    public static let latest = oldest
 
     /// Negotiates the version to use with the sender of `hello`.
     ///

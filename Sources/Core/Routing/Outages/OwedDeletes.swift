@@ -149,7 +149,7 @@ struct OwedDeletes {
             PeerCommand(.metaDelete, KeyHash(of: key.span.bytes), .silent), of: .nobody,
             slot: nextNumber, isUnordered: false, at: forwarder.now)
         request.line = PendingRequest.owedDelete
-        Self.text(key, debt, to: ownership.owner, forwarder).withUnsafeBytes {
+        Self.text(key, debt, forwarder).withUnsafeBytes {
             forwarder.send(request, $0, over: link, open)
         }
         // The statistic counts only clients' requests.
@@ -162,7 +162,7 @@ struct OwedDeletes {
     }
 
     private static func text(
-        _ key: [UInt8], _ debt: Debt, to owner: NodeID, _ forwarder: borrowing Forwarder
+        _ key: [UInt8], _ debt: Debt, _ forwarder: borrowing Forwarder
     ) -> [UInt8] {
         var text = ByteWriter(capacity: 2 * key.count + 16)
         text.append("md ")
@@ -172,17 +172,15 @@ struct OwedDeletes {
             Base64.encode(key.span.bytes, to: &text)
             text.append(" b")
         }
-        let member = forwarder.table?.topology.members.first { $0.id == owner }
-        let maySpare = member?.protocolVersion ?? 0 >= PeerVersions.sparingDeletes
         switch debt.targets[0] {
         case .cas(let unique): text.append(text: " C\(unique)")
         case .nothing: text.append(" C0")
-        case .outliving(let exptime) where maySpare: text.append(text: " Z\(exptime)")
-        case .outliving, .any: break
+        case .outliving(let exptime): text.append(text: " Z\(exptime)")
+        case .any: break
         }
         // The owner's clock may run up to 2 % faster or slower.
         let age = ((forwarder.now - debt.since) / 103 * 100).wholeMilliseconds
-        if maySpare && age > 0 {
+        if age > 0 {
             text.append(text: " Y\(age)")
             let isAwaited = forwarder.waits.parked[.delete].contains { $0.answer?.key == key }
             if isAwaited { text.append(" W") }

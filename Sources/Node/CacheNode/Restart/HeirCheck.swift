@@ -2,14 +2,15 @@
 //
 // The child has the node's user, limits and sandbox, and the same command line. It therefore fails
 // wherever the heir would: on a file that only root can read, or on a new privileged port.
+internal import Placement
 internal import CLinux
 internal import Glibc
 internal import Handover
 internal import NodeControl
 internal import NodeMemory
 internal import NodeTransport
-internal import Placement
 internal import Primitives
+internal import Routing
 
 /// Both sides of the check that precedes a restart in place.
 public enum HeirCheck {
@@ -52,6 +53,11 @@ public enum HeirCheck {
             return 78
         }
         let isMember = record.sockets.contains { $0.role == .peer }
+        // Only a release before 0.3.0 passes no settings, and its cluster would refuse this one.
+        if isMember, SettingsFiles.inherited == nil {
+            print("kiln: this cluster's release is too old; \(PeerVersions.upgradeAdvice)")
+            return 78
+        }
         try CacheNodeMain.check(
             configuration, InheritedSockets(record.sockets, isRehearsal: true),
             greeting: isMember ? MembersToGreet(encoded: record.cluster) : nil)
@@ -103,9 +109,10 @@ public enum HeirCheck {
             }
             return Heir(plan: plan, settings: settings)
         }
-        if let feature = shared.topology?.newFeature {
+        guard shared.cluster == nil else {
             throw RestartFailure(
-                "\(program.path) is an older release, which cannot run in a cluster that \(feature)"
+                "\(program.path) is older than \(PeerVersions.oldestRelease), and cannot run in"
+                    + " this cluster"
             )
         }
         guard let stream = streams.first else { return Heir(plan: plan, settings: nil) }
@@ -190,15 +197,6 @@ public enum HeirCheck {
     }
 
     private static let noFile = "cannot create a file for the check"
-}
-
-extension Topology {
-    /// Describes what the previous release cannot read in this table; nil if there is nothing.
-    fileprivate var newFeature: String? {
-        if !ring.backups.isEmpty { return "has backups; remove them with `kiln backup --remove`" }
-        let hasVariant = function.rules.contains(where: \.hash.isVariant)
-        return hasVariant ? "follows a hash for keys that are not ASCII" : nil
-    }
 }
 
 extension NodeConfiguration {

@@ -1,9 +1,14 @@
 // Converts between a release's name and the number that gossip carries.
-internal import Routing
+internal import NodeTransport
 internal import SWIM
 
 /// The names of the members' releases.
 enum ReleaseText {
+    /// The number of this node's release, or a lower one if a test has it imitate the previous one.
+    static let ownNumber =
+        number(of: KilnVersion.current)
+        - (UnsafeSwitches.active.contains(.usesPreviousProtocol) ? 1 : 0)
+
     /// Returns the number of a release such as `0.2.0`.
     static func number(of name: String) -> UInt32 {
         name.split(separator: ".").reduce(0) {
@@ -11,12 +16,10 @@ enum ReleaseText {
         }
     }
 
-    /// Returns a member's release; nil if gossip has not brought it yet, or it is older than 0.2.0.
+    /// Returns a member's release; nil if gossip has not brought it yet, or it is older than 0.3.0.
     static func name(of member: SWIMInstance.Metadata) -> String? {
         let number = member.release
-        guard number > 0 else {
-            return member.protocolVersion == PeerVersions.oldest ? PeerVersions.oldestRelease : nil
-        }
+        guard number > 0 else { return nil }
         return "\(number / 1_000_000).\(number / 1_000 % 1_000).\(number % 1_000)"
     }
 }

@@ -186,7 +186,6 @@ final class ClientFollowing {
         view.homes = topology.crossing?.homes ?? topology.homes
         view.forgotten = control.instance.forgotten + control.instance.state.addresses.retired
         view.routing = control.instance.state.addresses.routing
-        view.hasFormerRelease = !control.instance.supports(PeerVersions.addressBounds)
         view.hasSuspect = control.instance.swim.members.contains { known in
             known.status != .alive && owners.contains { $0.id == known.id }
         }

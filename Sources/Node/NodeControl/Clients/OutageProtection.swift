@@ -60,7 +60,6 @@ struct OutageProtection {
         let hasClients =
             report.state == .outage ? !report.traffic.isEmpty : report.sampledKeys > Self.probedKeys
         guard routing == .unknown, hasClients else { return nil }
-        return control.instance.supports(PeerVersions.addressBounds)
-            ? " from the keys so far" : " until all nodes are upgraded"
+        return " from the keys so far"
     }
 }

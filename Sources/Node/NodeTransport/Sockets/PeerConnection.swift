@@ -264,12 +264,6 @@ open class PeerConnection {
             guard PeerVersions.newestVersion(in: frame) >= PeerVersions.oldest else {
                 throw PeerFailure(mismatch: PeerVersions.objection(to: frame))
             }
-            guard !isKeyless || PeerVersions.newestVersion(in: frame) >= PeerVersions.optionalKeys
-            else {
-                throw PeerFailure(
-                    mismatch: "it has no cluster key, and its release cannot work with nodes that"
-                        + " have one: upgrade all nodes first")
-            }
             state = .open
             greeting = nil
             failures = 0

@@ -41,8 +41,10 @@ final class ClusterNode {
     var flash: ClusterFlash?
     /// The state that waits for the next process, during a restart in place.
     var handover: Handover?
+    /// The version of an upgraded node, which is above the oldest even if no message is new.
+    static let upgradedVersion = max(PeerVersions.latest, PeerVersions.oldest + 1)
     /// The newest peer protocol version of the installed release; it changes only at a start.
-    var protocolVersion = PeerVersions.latest
+    var protocolVersion = ClusterNode.upgradedVersion
 
     init(index: Int, machine: Machine, hasDisk: Bool, weight: Int, zone: String, segmentLimit: Int)
     {

@@ -1,4 +1,4 @@
-// Nodes of the previous release. They run today's code but announce its protocol version.
+// Clusters in the middle of an upgrade. All nodes run today's code, and announce two versions.
 
 import Coherence
 import ControlPlane
@@ -18,19 +18,18 @@ extension WholeCluster {
 
     /// Sometimes installs the newest release before a node restarts.
     mutating func upgrade(_ node: ClusterNode) {
-        guard node.protocolVersion < PeerVersions.latest, node.machine.bootID > 1,
+        guard node.protocolVersion < ClusterNode.upgradedVersion, node.machine.bootID > 1,
             keeping.chance(permille: 150)
         else { return }
         world.coverage.add(.upgrades)
         world.note("\(node.name) is upgraded from version \(node.protocolVersion)")
-        node.protocolVersion = PeerVersions.latest
+        node.protocolVersion = ClusterNode.upgradedVersion
     }
 
     func settings(of node: ClusterNode) -> ControlPlaneInstance.Settings {
         var settings = settings
         settings.protocolVersion = node.protocolVersion
         settings.release.oldestVersion = PeerVersions.oldest
-        settings.release.backupsVersion = PeerVersions.backups
         return settings
     }
 
@@ -39,7 +38,7 @@ extension WholeCluster {
         let hello = PeerFrame(
             .hello, payloadCount: 0, identifier: UInt64(nodes[caller].protocolVersion), epoch: 0)
         let version = PeerVersions.common(with: hello, newest: nodes[receiver].protocolVersion)
-        if version != PeerVersions.latest { world.coverage.add(.olderLinks) }
+        if version != ClusterNode.upgradedVersion { world.coverage.add(.olderLinks) }
         return version
     }
 
