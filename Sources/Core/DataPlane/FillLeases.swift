@@ -144,7 +144,8 @@ public struct FillLeases: Sendable {
         var timeouts = 0
         var loops: UInt64 = 0
         if let before = leases[hash.value] {
-            (timeouts, loops) = (before.timeouts, before.loops)
+            timeouts = before.timeouts
+            loops = before.loops
             if before.end <= now, before.holder != Self.gone {
                 timeouts += 1
                 statistics.timedOut &+= 1
@@ -171,7 +172,8 @@ public struct FillLeases: Sendable {
         }
         beginning = nil
         granted = hash
-        (isActive, hasPendingEvents) = (true, true)
+        isActive = true
+        hasPendingEvents = true
     }
 
     /// A placeholder for a winner that has disconnected.

@@ -32,7 +32,8 @@ struct LearntFlushes {
     init(upTo known: UInt64) { newest = known }
 
     mutating func add(_ news: ClusterFlushes, below minVersion: Version) {
-        (newest, latest) = (news.newest, news.flushes.last?.number ?? latest)
+        newest = news.newest
+        latest = news.flushes.last?.number ?? latest
         if unswept.count >= Self.limit { unswept.removeLast() }
         unswept.append((minVersion, newest))
     }

@@ -139,7 +139,8 @@ public struct ShardInstance: ~Copyable {
     public mutating func adopt(epoch: UInt64, counter: UInt64 = 0) {
         precondition(epoch > self.epoch, "new epoch \(epoch) must be higher than \(self.epoch)")
         // Lower counters are those of restamped values.
-        (versions.epoch, versions.counter) = (epoch, max(counter, epoch))
+        versions.epoch = epoch
+        versions.counter = max(counter, epoch)
     }
 
     /// Returns a new version that is higher than all previous ones.
@@ -297,7 +298,8 @@ extension ShardInstance {
     /// Returns the fences and fill leases, which are not stored with the items.
     package mutating func handOver(at now: Instant) -> HandedShard {
         var handed = HandedShard()
-        (handed.fences, handed.fenceFloor) = (fences.all, fences.floor)
+        handed.fences = fences.all
+        handed.fenceFloor = fences.floor
         handed.fills = fills.all(at: now)
         return handed
     }

@@ -48,7 +48,9 @@ extension ClusterRouter {
         }
         guard let queue = replies.connections.find(connection) else { return }
         line.add(key, hash, verb, exptime: exptime, for: member, queue, at: reply.count)
-        (isGathering, line.isChosen, line.isOrdered) = (true, isChosen, isOrdered)
+        isGathering = true
+        line.isChosen = isChosen
+        line.isOrdered = isOrdered
     }
 
     /// Sends the batched keys to their owners; the hits are later merged in the order of the keys.

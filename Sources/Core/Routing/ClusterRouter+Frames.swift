@@ -31,15 +31,16 @@ extension ClusterRouter {
             case .handOff:
                 var effects: [LoopHandOffs.Effect] = []
                 guard
-                    handOffs.takeAnswer(payload.bytes, in: host, at: now.instant, effects: &effects)
+                    handOffs.handleAnswer(
+                        payload.bytes, in: host, at: now.instant, effects: &effects)
                 else { throw .unreadable }
                 tell(effects)
             case .backup:
-                guard backups.takeAnswer(payload.bytes, host, at: now.instant) else {
+                guard backups.handleAnswer(payload.bytes, host, at: now.instant) else {
                     throw .unreadable
                 }
             default:
-                let text = try copies.takeNote(frame, payload, over: link, forwarder)
+                let text = try copies.applyNote(frame, payload, over: link, forwarder)
                 if let request = try forwarder.receive(frame, text, over: link, at: heardAt) {
                     fills.handleReply(
                         PeerReply(text), to: request, frame.identifier, from: node, &forwarder)
@@ -54,9 +55,10 @@ extension ClusterRouter {
     ///
     /// Replies are queued on arrival because checking them needs an up-to-date clock and serve
     /// lease, which are read at the start of each event loop iteration.
-    mutating func takeAnswers() {
+    mutating func handleAnswers() {
         for message in answers {
-            let (sender, time) = (message.sender, now.instant)
+            let sender = message.sender
+            let time = now.instant
             switch message.body {
             case .lease(let lease): copies.apply(lease, from: sender)
             case .retained(let release): copies.near?.releaseLater(release.hashes, of: sender)
@@ -106,7 +108,8 @@ extension ClusterRouter {
     private mutating func answer(
         _ message: CoherenceMessage, epoch: UInt64, _ connection: ConnectionNumber
     ) -> CoherenceMessage.Body? {
-        let (sender, time) = (message.sender, now.instant)
+        let sender = message.sender
+        let time = now.instant
         switch message.body {
         case .renewal(let renewal): return deferred.answer(renewal, of: sender, at: time)
         case .release(let release): return deferred.apply(release, of: sender)
@@ -154,10 +157,10 @@ extension ClusterRouter {
     }
 
     /// Applies the note of the request that begins next, after all earlier requests have run.
-    public mutating func takeNote(
+    public mutating func applyNote(
         _ frame: PeerFrame, _ payload: UnsafeRawBufferPointer, of node: NodeID
     ) throws(PeerFrameError) {
-        deferred.take(try NearNote(frame, payload), of: node, in: frame, gate?.pointee, at: now)
+        deferred.apply(try NearNote(frame, payload), of: node, in: frame, gate?.pointee, at: now)
     }
 
     /// Starts the reply to another node's request, before the event loop executes its commands.
@@ -190,7 +193,8 @@ extension ClusterRouter {
         into reply: inout ReplyBuffer
     ) {
         guard let request = served.take() else { return }
-        let (start, identifier) = (request.start, request.identifier)
+        let start = request.start
+        let identifier = request.identifier
         let needs = request.needs
         let (isAnswered, pins) = request.finish(
             text, epoch: forwarder.epoch, at: now.instant, into: &reply)

@@ -183,7 +183,7 @@ public struct ClusterRouter: ~Copyable {
     /// Begins an event loop iteration; call this after the iteration's last `recv`.
     public mutating func beginTurn(at now: ClockReading) {
         readLease(at: now)
-        if !answers.isEmpty { takeAnswers() }
+        if !answers.isEmpty { handleAnswers() }
         if !barrier.released.isEmpty { barrier.released = [] }
         if now.instant >= forwarder.waits.nextEnd { endOverdueWaits() }
         forwarder.reads.beginTurn(
@@ -301,7 +301,8 @@ public struct ClusterRouter: ~Copyable {
     /// on, this node cannot modify keys that it no longer owns.
     public mutating func adopt(epoch: UInt64, counter: UInt64 = 0) {
         // Items below the table's lowest version are invalid in every arc, so they can be freed.
-        let (lowest, now) = (forwarder.table?.lowestVersion ?? .lowest, host.now)
+        let lowest = forwarder.table?.lowestVersion ?? .lowest
+        let now = host.now
         let bound = ownBound
         host.forEach(of: host.loop, among: host.loops) { shard in
             // Copies are checked against the address's bound only when they arrive.

@@ -56,7 +56,8 @@ extension ClusterRouter {
         }
         let heldRequests = forwarder.waits.replies.requests()
         for queue in replies.connections.queues {
-            let (number, read) = (queue.pointee.number, fills.reads.read(of: queue.pointee.number))
+            let number = queue.pointee.number
+            let read = fills.reads.read(of: queue.pointee.number)
             let held = heldRequests.filter { $0.connection == number }.map(\.slot)
             // Allow extra time: a request made just before the deadline may be held, then sent, and
             // its reply may wait for a backup.
@@ -81,7 +82,7 @@ extension ClusterRouter {
             (.throttle, waits.throttled.tickets),
         ]
         for (need, tickets) in watched where tickets != waits.replies.tickets(needing: need) {
-            throw BrokenInvariant(description: "a held reply waits for \(need) for ever")
+            throw BrokenInvariant(description: "a held reply waits for \(need) forever")
         }
         guard waits.nextEnd <= waits.throttled.nextDeadline else {
             throw BrokenInvariant(description: "no timer ends the wait of a throttled reply")

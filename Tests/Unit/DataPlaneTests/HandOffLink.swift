@@ -59,7 +59,7 @@ final class HandOffLink {
     func receive(answers: Bool = true) {
         guard !underWay.isEmpty else { return }
         let answer = take(underWay.removeFirst())
-        if answers, let answer { source.shard.takeHandOffAnswer(answer) }
+        if answers, let answer { source.shard.handleHandOffAnswer(answer) }
     }
 
     /// Hands the target a message and returns its answer.

@@ -116,7 +116,7 @@ import Testing
                 at: now, effects: &target.effects)
             var bytes = ByteWriter(capacity: 32)
             try #require(answer).encode(into: &bytes)
-            let isRead = source.handOffs.takeAnswer(
+            let isRead = source.handOffs.handleAnswer(
                 Array(bytes.unsafeBytes).span.bytes, in: source, at: now,
                 effects: &source.effects)
             #expect(isRead)

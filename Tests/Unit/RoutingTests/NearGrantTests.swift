@@ -30,7 +30,7 @@ import Testing
         let (bytes, deadline) = (note.protobuf, Instant(nanoseconds: .max))
         var frame = PeerFrame(.request, identifier: 4, epoch: epoch, deadline: deadline)
         (frame.payloadCount, frame.noteCount) = (bytes.count, bytes.count)
-        try bytes.withUnsafeBytes { try bench.router.takeNote(frame, $0, of: Bench.member(1).id) }
+        try bytes.withUnsafeBytes { try bench.router.applyNote(frame, $0, of: Bench.member(1).id) }
         bench.router.beginRequest(
             4, of: nil, deadline: deadline, isUnordered: true, into: &bench.reply)
         bench.router.endRequest(.init(start: nil, count: 0), of: link, into: &bench.reply)
@@ -125,7 +125,7 @@ import Testing
         var frame = PeerFrame(.request, payloadCount: 1, epoch: 1)
         frame.noteCount = 1
         #expect(throws: PeerFrameError.unreadable) {
-            try [UInt8(10)].withUnsafeBytes { try bench.router.takeNote(frame, $0, of: NodeID(1)) }
+            try [UInt8(10)].withUnsafeBytes { try bench.router.applyNote(frame, $0, of: NodeID(1)) }
         }
     }
 }

@@ -31,7 +31,10 @@ struct BackupScan {
     /// Starts a scan for the items that a new plan adds.
     mutating func begin() { rewind(to: Position(isRefresh: false)) }
 
-    mutating func rewind(to start: Position) { (position, large) = (start, nil) }
+    mutating func rewind(to start: Position) {
+        position = start
+        large = nil
+    }
 
     /// Asks for another scan of the items that are read, after the one that is under way.
     mutating func refresh() {

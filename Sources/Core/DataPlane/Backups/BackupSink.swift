@@ -17,13 +17,13 @@ struct BackupSink {
     /// The sweep that frees the items of earlier backups.
     private var sweep = Sweep()
     /// The lists that chose those items; empty if there are none to free.
-    private var formerLists: [BackupList] = []
+    private var previousLists: [BackupList] = []
 
     /// True if the shard has items of earlier backups to free, and may do so now.
     ///
     /// A node that was removed waits, because it may get its own items back.
     var isSweeping: Bool {
-        guard !formerLists.isEmpty, let table = plan?.table, plan?.isListed == true,
+        guard !previousLists.isEmpty, let table = plan?.table, plan?.isListed == true,
             let own = table.ownIndex
         else { return false }
         return !table.topology.previousOwners.contains { $0.id == table.topology.members[own].id }
@@ -40,7 +40,7 @@ struct BackupSink {
         }
         let list = former.table.topology.ring.backups
         sweep = Sweep()
-        formerLists = formerLists.filter { $0 != list }.suffix(3) + [list]
+        previousLists = previousLists.filter { $0 != list }.suffix(3) + [list]
         return true
     }
 
@@ -57,9 +57,9 @@ struct BackupSink {
     /// Frees the next few items that this node neither owns nor backs up any more.
     mutating func stepSweep(_ store: inout Store, at now: Instant) {
         guard isSweeping, let plan else { return }
-        sweep.step(&store, at: now) { [formerLists] item in
+        sweep.step(&store, at: now) { [previousLists] item in
             let key = item.keyBytes
-            guard formerLists.contains(where: { $0.contains(key.bytes) }) else { return .keep }
+            guard previousLists.contains(where: { $0.contains(key.bytes) }) else { return .keep }
             let hash = KeyHash(of: key.bytes)
             let isNeeded =
                 plan.table.isOwn(plan.table.route(key.bytes, hash))
@@ -67,7 +67,7 @@ struct BackupSink {
                 || plan.table.isMoving(key.bytes, hash)
             return isNeeded ? .keep : .remove
         }
-        if sweep.isDone { formerLists = [] }
+        if sweep.isDone { previousLists = [] }
     }
 }
 

@@ -30,8 +30,10 @@ public struct BackupSource {
     }
 
     private static let messageBytes = 48 << 10
-    /// The unconfirmed bytes at which the scan waits, and at which changes wait too.
-    private static let (scanWindowBytes, windowBytes) = (256 << 10, 4 << 20)
+    /// The unconfirmed bytes at which the scan waits.
+    private static let scanWindowBytes = 256 << 10
+    /// The unconfirmed bytes at which changes wait too.
+    private static let windowBytes = 4 << 20
     /// The pause after a refusal, in which the backup node catches up with a table or a flush.
     private static let pause = Interval.milliseconds(3)
 
@@ -55,7 +57,8 @@ public struct BackupSource {
     private var lost: UInt64 = 0
     private var sent: [Sent] = []
     private var sentBytes = 0
-    private var (attempt, number): (UInt32, UInt64) = (1, 0)
+    private var attempt: UInt32 = 1
+    private var number: UInt64 = 0
     private var pausedUntil = Instant.distantPast
     /// One bit for each event loop that holds replies until the next confirmation.
     public var waitingLoops: UInt64 = 0
@@ -135,7 +138,8 @@ public struct BackupSource {
             lost = changes.latest
         }
         restart()
-        (plan, next) = (newer.outgoing == nil ? nil : newer, nil)
+        plan = newer.outgoing == nil ? nil : newer
+        next = nil
         if plan == nil {
             changes.confirm(through: changes.latest)
             scan = BackupScan()
@@ -149,7 +153,10 @@ public struct BackupSource {
     public mutating func restart() {
         if let start = sent.lazy.compactMap(\.scan).first { scan.rewind(to: start) }
         changes.rewind()
-        (sent, sentBytes, attempt, awaitsFlash) = ([], 0, attempt + 1, false)
+        sent = []
+        sentBytes = 0
+        attempt += 1
+        awaitsFlash = false
         assert(changes.count == 0 || hasUnsentChanges, "an unconfirmed change is not sent again")
     }
 
@@ -191,9 +198,13 @@ public struct BackupSource {
         // After a restart, the scan waits for the store, or it would miss the items not yet loaded.
         let scans = mayScan && canScan && !store.isReopening
         guard scans || hasUnsentChanges, maySend(at: now), let plan, let id else { return false }
-        var (header, elements) = (header, BackupWriter(plan, at: now))
-        (header.id, header.attempt, header.number) = (id, attempt, number + 1)
-        let (start, from) = (writer.count, scans && !hasUnsentChanges ? scan.start : nil)
+        var header = header
+        var elements = BackupWriter(plan, at: now)
+        header.id = id
+        header.attempt = attempt
+        header.number = number + 1
+        let start = writer.count
+        let from = scans && !hasUnsentChanges ? scan.start : nil
         let sentBefore = changes.sent
         header.encode(into: &writer)
         while let entry = changes.next, writer.count - start < Self.messageBytes {
@@ -244,7 +255,10 @@ private struct BackupWriter {
     private let now: Instant
     private var elements = HandOffWriter()
 
-    init(_ plan: BackupPlan, at now: Instant) { (self.plan, self.now) = (plan, now) }
+    init(_ plan: BackupPlan, at now: Instant) {
+        self.plan = plan
+        self.now = now
+    }
 
     var count: Int { elements.count }
 

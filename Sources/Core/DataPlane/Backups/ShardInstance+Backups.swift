@@ -60,7 +60,8 @@ extension ShardInstance {
             flushes.newest >= requiredFlush, reader.header.knownFlush ?? 0 >= flushes.latest,
             element.kind == .removed || element.attributes.version.epoch <= epoch
         else { return false }
-        let (key, hash) = (bytes.extracting(element.key), reader.hash)
+        let key = bytes.extracting(element.key)
+        let hash = reader.hash
         guard let bound = backups.sink.plan?.bound(ofKept: key, hash) else { return false }
         _ = remoteCopies.forget(hash)
         store.noteChange(hash)

@@ -73,6 +73,8 @@ struct UnconfirmedChanges {
         unsent = max(unsent, first)
         guard first * 2 >= entries.count else { return }
         entries.removeFirst(first)
-        (removed, unsent, first) = (removed + first, unsent - first, 0)
+        removed += first
+        unsent -= first
+        first = 0
     }
 }

@@ -77,7 +77,8 @@ extension ShardInstance {
     private mutating func append(
         _ found: RetrievedItem, _ head: BinaryHead, _ key: RawSpan, _ reply: inout ReplyBuffer
     ) {
-        let (count, start) = (found.valueCount, reply.count)
+        let count = found.valueCount
+        let start = reply.count
         head.appendHit(
             flags: found.flags, cas: store.attributes(of: found.item).cas, key: key,
             valueCount: count, to: &reply.bytes)

@@ -194,7 +194,8 @@ extension ShardInstance {
     ) {
         // A client that sends the item's current CAS already has the value.
         let isKnown = command.meta.has("C") && command.meta.compareCAS == subject.attributes.cas
-        let (sendsValue, start) = (command.meta.has("v") && !isKnown, reply.count)
+        let sendsValue = command.meta.has("v") && !isKnown
+        let start = reply.count
         if sendsValue {
             reply.bytes.append(ReplyText.metaValue)
             reply.bytes.append(decimal: UInt64(subject.valueCount))

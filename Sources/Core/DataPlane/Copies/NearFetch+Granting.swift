@@ -29,7 +29,8 @@ extension NearFetch {
         guard shard.mayCopy(item, hash) else { return grant.refusal = .changing }
         if let item {
             let attributes = shard.store.attributes(of: item)
-            (grant.flags, grant.cas) = (attributes.flags, attributes.cas)
+            grant.flags = attributes.flags
+            grant.cas = attributes.cas
             grant.nanosecondsLeft = attributes.expiry.nanosecondsLeft(at: now.instant)
             grant.valueCount = shard.store.valueCount(of: item)
             grant.hasBinaryKey = attributes.state.contains(.binaryKey)

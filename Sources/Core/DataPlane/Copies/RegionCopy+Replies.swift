@@ -41,7 +41,8 @@ extension RegionCopy {
             return MetaReply.finish(command, line, key, to: &reply.bytes)
         }
         let isKnown = command.meta.has("C") && command.meta.compareCAS == cas
-        let (sendsValue, count) = (command.meta.has("v") && !isKnown, UInt64(value.bytes.count))
+        let sendsValue = command.meta.has("v") && !isKnown
+        let count = UInt64(value.bytes.count)
         reply.bytes.append(sendsValue ? ReplyText.metaValue : ReplyText.metaHeader)
         if sendsValue { reply.bytes.append(decimal: count) }
         var letters = MetaFlagList(command)

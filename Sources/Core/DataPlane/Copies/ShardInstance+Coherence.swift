@@ -380,7 +380,10 @@ public struct ItemSnapshot: Sendable {
 
     /// Combines a snapshot with its item's attributes.
     public init(_ snapshot: Snapshot, _ about: RegionCopy, version: Version, end: Instant) {
-        (self.snapshot, self.about, self.version, self.end) = (snapshot, about, version, end)
+        self.snapshot = snapshot
+        self.about = about
+        self.version = version
+        self.end = end
     }
 }
 
@@ -398,7 +401,8 @@ extension ShardInstance {
         else { return nil }
         let attributes = item.attributes
         var about = RegionCopy(hash, session: lease.session, cell: Int(lease.owner))
-        (about.flags, about.cas) = (attributes.flags, attributes.cas)
+        about.flags = attributes.flags
+        about.cas = attributes.cas
         about.hasBinaryKey = attributes.state.contains(.binaryKey)
         let end = attributes.expiry.nanosecondsLeft(at: Instant(nanoseconds: 0)) ?? .max
         return ItemSnapshot(

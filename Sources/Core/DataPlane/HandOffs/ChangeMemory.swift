@@ -25,18 +25,23 @@ public struct ChangeMemory: Sendable {
     /// harmless.
     public mutating func begin(since epoch: UInt64?) {
         guard let epoch else {
-            (keys, isActive) = (nil, false)
+            keys = nil
+            isActive = false
             return
         }
         guard epoch > newest else { return }
         newest = epoch
         guard keys == nil else { return }
-        (keys, since, isActive) = (KeyFilter(bitCount: filterBits), epoch, true)
+        keys = KeyFilter(bitCount: filterBits)
+        since = epoch
+        isActive = true
     }
 
     /// Drops the filter, so that no node that was lost up to `epoch` keeps any of these keys.
     public mutating func discard(through epoch: UInt64) {
-        (keys, isActive, newest) = (nil, false, max(newest, epoch))
+        keys = nil
+        isActive = false
+        newest = max(newest, epoch)
     }
 
     /// Records that a key may have changed.
@@ -44,7 +49,10 @@ public struct ChangeMemory: Sendable {
         guard isActive else { return }
         keys?.insert(hash)
         // Drop a full filter, because it would report nearly half of all keys as changed.
-        if keys?.isFull == true { (keys, isActive) = (nil, false) }
+        if keys?.isFull == true {
+            keys = nil
+            isActive = false
+        }
     }
 
     /// Returns a superset of the keys changed since `epoch`, or nil if the changes are unknown.

@@ -7,11 +7,13 @@ struct HandOffBacklog {
     /// The maximum keys and bytes in a backlog that counts as short.
     ///
     /// The target can apply that much in a millisecond or two.
-    static let (keyLimit, byteLimit) = (512, 512 << 10)
+    static let keyLimit = 512
+    static let byteLimit = 512 << 10
     /// Writers are throttled once this many keys are queued.
     ///
     /// `outrunLimit` applies after the scan, and `scanOutrunLimit` during it.
-    static let (outrunLimit, scanOutrunLimit) = (1 << 11, 1 << 14)
+    static let outrunLimit = 1 << 11
+    static let scanOutrunLimit = 1 << 14
     /// The number of queued keys above which changes are sent even while the scan is running.
     static let sendDuringScanLimit = 1 << 13
     /// The time after the scan at which writers are throttled if the backlog is still not short.

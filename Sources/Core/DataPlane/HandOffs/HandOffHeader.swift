@@ -111,8 +111,10 @@ public struct HandOffHeader: Equatable, Sendable {
         func word(_ offset: Int) -> UInt64 {
             UInt64(littleEndian: bytes.unsafeLoadUnaligned(fromByteOffset: offset, as: UInt64.self))
         }
-        let (first, second) = (word(0), word(8))
-        let (mark, kind) = (first & Self.mark, Kind(rawValue: UInt8(first & 0x7F)))
+        let first = word(0)
+        let second = word(8)
+        let mark = first & Self.mark
+        let kind = Kind(rawValue: UInt8(first & 0x7F))
         guard let kind, kind == .open || (mark != 0) == (kind == .elements) else { return nil }
         self.kind = kind
         knowsChanges = kind == .open && mark != 0

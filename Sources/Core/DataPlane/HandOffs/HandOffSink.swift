@@ -38,7 +38,8 @@ struct HandOffSink {
     /// Swift 6.3 omit the release.
     func with(minVersion: @escaping @Sendable (RawSpan, KeyHash) -> Version) -> HandOffSink {
         var next = HandOffSink(id, arcs, minVersion: minVersion)
-        (next.purge, next.attempts) = (purge, attempts)
+        next.purge = purge
+        next.attempts = attempts
         return next
     }
 

@@ -24,8 +24,10 @@ public struct HandOffSource: Sendable {
     private static let elementBytes = 400
     /// The start of the scan, each step of which locks the shard for about 500 items.
     private static let scanStart = ShardCursor(bucketsPerStep: 96)
-    /// The minimum read frequency and the maximum number of the hot items, which are sent first.
-    private static let (hotFrequency, hotLimit) = (6, 1 << 16)
+    /// The minimum read frequency of the hot items, which are sent first.
+    private static let hotFrequency = 6
+    /// The maximum number of hot items.
+    private static let hotLimit = 1 << 16
     /// The start of the scan for hot items.
     ///
     /// Its steps can be large because it reads little besides the index.
@@ -91,9 +93,9 @@ public struct HandOffSource: Sendable {
     /// True if the target has asked which keys have changed since `inheritedSince`.
     private var isAsked = false
     /// The newest prefix flush that the target knows of.
-    ///
-    /// `isAhead` is true while sending is paused until the target learns of a newer flush.
-    private var (targetFlush, isAhead): (UInt64, Bool) = (0, false)
+    private var targetFlush: UInt64 = 0
+    /// True while sending is paused until the target learns of a newer flush.
+    private var isAhead = false
     /// The writer for the message being built.
     private var elements = HandOffWriter()
 
@@ -309,7 +311,8 @@ public struct HandOffSource: Sendable {
         _ store: inout Store, _ fills: inout FillLeases, at now: Instant, until end: Int,
         _ writer: inout ByteWriter, _ message: inout Sent
     ) {
-        let (start, countBefore) = (writer.count, message.keys.count)
+        let start = writer.count
+        let countBefore = message.keys.count
         var keys = ChangedKeys()
         swap(&keys, &backlog.changed)
         write(&keys, mayWait: false, &store, &fills, at: now, until: end, &writer, &message)
@@ -381,7 +384,9 @@ public struct HandOffSource: Sendable {
         var found: [(item: Item, hash: KeyHash)] = []
         found.reserveCapacity(Self.messageBytes / Self.elementBytes)
         var room = end - writer.count - elements.count * Self.elementBytes
-        let (arcs, hot, changed) = (arcs, hot, backlog.changed)
+        let arcs = arcs
+        let hot = hot
+        let changed = backlog.changed
         store.visit(&next, at: now) { item in
             let key = item.keyBytes
             let hash = KeyHash(of: key.bytes)

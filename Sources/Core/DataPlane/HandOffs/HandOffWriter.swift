@@ -20,7 +20,8 @@ struct HandOffWriter {
         _ item: Item, _ attributes: ItemAttributes, lease: HandOffElement.Lease?,
         isInUse: Bool = false, at now: Instant, to writer: inout ByteWriter
     ) {
-        let (key, value) = (item.keyBytes, item.valueBytes)
+        let key = item.keyBytes
+        let value = item.valueBytes
         var fields: HandOffElement.Fields = []
         let flags = HandOffElement.flags(of: attributes)
         if flags != 0 { fields.insert(.flags) }

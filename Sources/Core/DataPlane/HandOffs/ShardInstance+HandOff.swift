@@ -52,7 +52,7 @@ extension ShardInstance {
     }
 
     /// Handles a reply from the target.
-    public mutating func takeHandOffAnswer(_ answer: HandOffHeader) {
+    public mutating func handleHandOffAnswer(_ answer: HandOffHeader) {
         if let place = place(of: answer.id) { handOffs[place].handleReply(answer) }
     }
 
@@ -202,7 +202,8 @@ extension ShardInstance {
         guard let sink = sink.take() else { return false }
         defer { self.sink = sink }
         guard sink.accepts(reader.header), let element = reader.element else { return false }
-        let (key, hash) = (bytes.extracting(element.key), reader.hash)
+        let key = bytes.extracting(element.key)
+        let hash = reader.hash
         switch element.kind {
         case .fence: fences.raise(hash.value, to: element.attributes.version.value)
         case .fenceFloor: fences.raiseFloor(to: element.attributes.version.value)
@@ -287,7 +288,7 @@ extension ShardInstance {
     /// arc records at the beginning and the end of a crossing.
     ///
     /// An item's CAS rises once, as after a write. No invalid item becomes valid: only what may be
-    /// served now is restamped, and a later flush or change of owner invalidates the new version too.
+    /// served now is restamped, and any later flush or move invalidates the new version too.
     ///
     /// - Parameters:
     ///   - sweep: The position in this shard, which must issue versions at or above `floor`.

@@ -37,7 +37,8 @@ public struct CopiedValue {
 
     /// Wraps a value that stays valid as long as `keeper`, or only during a call without one.
     public init(_ bytes: UnsafeRawBufferPointer, keptBy keeper: Unmanaged<AnyObject>? = nil) {
-        (self.bytes, self.keeper) = (bytes, keeper)
+        self.bytes = bytes
+        self.keeper = keeper
     }
 }
 

@@ -21,7 +21,8 @@ public struct ValueGap: Equatable, Sendable {
     public static func fill(
         _ gaps: [ValueGap], with values: [[UInt8]?], in bytes: [UInt8], base: Int
     ) -> [UInt8] {
-        var (whole, done) = ([UInt8](), 0)
+        var whole: [UInt8] = []
+        var done = 0
         whole.reserveCapacity(values.reduce(bytes.count) { $0 + ($1?.count ?? 0) })
         for (gap, value) in zip(gaps, values) {
             whole += bytes[done..<(value == nil ? gap.reply.lowerBound : gap.offset) - base]

@@ -22,8 +22,10 @@ struct BackupStream {
     private static let timeout = Interval.seconds(2)
     /// The most that one iteration adds to that time, so that a stall of this node does not count.
     private static let longestStep = Interval.milliseconds(50)
-    /// The unsent bytes on the link at which the scan waits, and at which changes wait too.
-    private static let (scanBacklogBytes, backlogBytes) = (128 << 10, 8 << 20)
+    /// The unsent bytes on the link at which the scan waits.
+    private static let scanBacklogBytes = 128 << 10
+    /// The unsent bytes at which changes wait too.
+    private static let backlogBytes = 8 << 20
 
     /// True if the shards may have something to send or to free.
     var isDue = false
@@ -35,18 +37,25 @@ struct BackupStream {
     private var silence: (length: Interval, checkedAt: Instant)?
 
     /// Records that the backup node has confirmed a message.
-    mutating func hear() { (silence, isDue) = (nil, true) }
+    mutating func hear() {
+        silence = nil
+        isDue = true
+    }
 
     /// Sends all changes and a slice of the scan, and returns the loops whose replies may be due.
     mutating func send(_ plan: BackupPlan, _ host: any RouterHost, _ forwarder: inout Forwarder)
         -> UInt64
     {
-        let (now, lease) = (forwarder.now, host.lease)
+        let now = forwarder.now
+        let lease = host.lease
         let link = plan.outgoing.flatMap { forwarder.openLink(to: $0.node) }
         let current = link.map { Opening(node: $0.pointee.member.id, count: $0.pointee.openings) }
         let isReopened = current != nil && current != opening
         opening = current
-        var (loops, isAwaiting, isChanging, isScanning) = (UInt64(0), false, false, false)
+        var loops = UInt64(0)
+        var isAwaiting = false
+        var isChanging = false
+        var isScanning = false
         var slice: Slice = budget.isDue(at: now) ? .due : .notDue
         for number in stride(from: host.loop, to: host.count, by: host.loops) {
             host.use(number) { shard in

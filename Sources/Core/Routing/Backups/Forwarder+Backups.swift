@@ -24,7 +24,8 @@ extension Forwarder {
     )
         -> Bool
     {
-        let (wasToBackup, isNew) = (retry.request.isToBackup, retry.request.attempts <= 2)
+        let wasToBackup = retry.request.isToBackup
+        let isNew = retry.request.attempts <= 2
         retry.request.isToBackup = false
         guard outages.admitsWaiting(isNew: isNew, at: now) else { return false }
         guard !retry.request.failure.isOfChange else {
@@ -34,7 +35,8 @@ extension Forwarder {
         if let failed, !wasToBackup, let place = backup(ofKeyIn: retry.text),
             table?.topology.members[place.owner].id == failed.pointee.member.id
         {
-            (retry.request.isToBackup, retry.due) = (true, now)
+            retry.request.isToBackup = true
+            retry.due = now
         }
         return true
     }

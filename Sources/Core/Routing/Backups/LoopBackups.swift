@@ -52,14 +52,15 @@ struct LoopBackups {
         if plan == nil, Self.isLoading(host) {
             loadingUntil = host.now + Self.loadingTime
         }
-        (plan, stream.isDue) = (next, true)
+        plan = next
+        stream.isDue = true
     }
 
     private static func isLoading(_ host: any RouterHost) -> Bool {
         !host.allSatisfy { !$0.store.isReopening }
     }
 
-    /// Starts watching the changes that a held reply reveals, and has their shards' loops send them.
+    /// Starts watching the changes that a held reply reveals, and has them sent.
     mutating func expect(
         _ changes: [AwaitedChange], for ticket: HeldReplyTable.Ticket, _ host: any RouterHost,
         at now: Instant
@@ -69,7 +70,10 @@ struct LoopBackups {
     }
 
     /// Makes this loop send and release whatever is due.
-    mutating func wake() { (stream.isDue, awaited.isDue) = (true, true) }
+    mutating func wake() {
+        stream.isDue = true
+        awaited.isDue = true
+    }
 
     /// Sends this loop's changes, and wakes the other loops that have work.
     mutating func send(_ host: any RouterHost, _ forwarder: inout Forwarder) {
@@ -90,7 +94,8 @@ struct LoopBackups {
     // MARK: Messages
 
     /// Handles the backup node's answer, and returns false if it is malformed.
-    mutating func takeAnswer(_ payload: RawSpan, _ host: any RouterHost, at now: Instant) -> Bool {
+    mutating func handleAnswer(_ payload: RawSpan, _ host: any RouterHost, at now: Instant) -> Bool
+    {
         guard let answer = HandOffHeader(payload), answer.stream < host.count else { return false }
         stream.budget.hear(answer, in: payload)
         let waiting: UInt64? = host.use(answer.stream) { shard in

@@ -81,7 +81,8 @@ extension ClusterRouter {
             // A peer's request must not be forwarded again, so the peer has to ask the owner.
             guard !connection.isPeer else { return refuse(command, .moved, &connection, &reply) }
             forwarder.reads.addRead()
-            (member, isToHolder) = (Int(held.owner), false)
+            member = Int(held.owner)
+            isToHolder = false
         }
         if let region, command.isAnsweredByCopy {
             let read = NearRead(
@@ -105,7 +106,8 @@ extension ClusterRouter {
         }
         if case .retrieval(let verb, let exptime, isPart: false) = command.form {
             var sent = PeerCommand(verb, command.hash, ForwardFailure(verb, isPart: false))
-            (sent.isToHolder, sent.isChosen) = (isToHolder, isChosen)
+            sent.isToHolder = isToHolder
+            sent.isChosen = isChosen
             let text =
                 line
                 ?? self.line.loneKey.line(of: command.key, command.hash, verb, exptime: exptime)
@@ -122,7 +124,9 @@ extension ClusterRouter {
         _ command: KeyedCommand, to member: Int, isToHolder: Bool,
         of connection: ConnectionNumber, behind reply: inout ReplyBuffer
     ) {
-        let (key, hash, isChosen) = (command.key, command.hash, isChosen(command.key))
+        let key = command.key
+        let hash = command.hash
+        let isChosen = isChosen(command.key)
         switch command.form {
         case .retrieval(let verb, let exptime, _):
             gather(
@@ -131,10 +135,12 @@ extension ClusterRouter {
         case .text(let received), .plainMetaGet(let received):
             let input = received.input
             var sent = PeerCommand(received.command.pointee, hash, in: input.bytes)
-            (sent.isToHolder, sent.isChosen) = (isToHolder, isChosen)
+            sent.isToHolder = isToHolder
+            sent.isChosen = isChosen
             forward(sent, received.text, to: member, of: connection, behind: &reply)
         case .binary(let received, let head):
-            let (verb, isText) = (received.command.pointee.verb, Command.isText(key.bytes))
+            let verb = received.command.pointee.verb
+            let isText = Command.isText(key.bytes)
             let text = command.translated(received)
             defer { withExtendedLifetime(text) {} }
             awaitResponse(head.pointee, key, of: connection, behind: &reply)
@@ -142,7 +148,8 @@ extension ClusterRouter {
             var sent = PeerCommand(
                 head.pointee.opcode.verb ?? verb, hash,
                 verb == .gets && !isText ? .metaMiss : ForwardFailure(received.command.pointee))
-            (sent.isToHolder, sent.isChosen) = (isToHolder, isChosen)
+            sent.isToHolder = isToHolder
+            sent.isChosen = isChosen
             sent.mayFill = received.command.pointee.becomesMetaGet(isText: isText)
             forward(sent, text.unsafeBytes, to: member, of: connection, behind: &reply)
         }

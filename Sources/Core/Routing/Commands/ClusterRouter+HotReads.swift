@@ -81,7 +81,10 @@ extension ClusterRouter {
     private mutating func snapshot(
         for read: KeyedCommand, _ source: LoopCopies.Source, _ notBefore: Version
     ) -> ItemSnapshot? {
-        let (key, hash, now, budget) = (read.key, read.hash, now, loopCopies.budget)
+        let key = read.key
+        let hash = read.hash
+        let now = now
+        let budget = loopCopies.budget
         switch source {
         case .own:
             return host.use(hash) {

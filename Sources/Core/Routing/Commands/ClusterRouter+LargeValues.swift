@@ -30,7 +30,9 @@ extension ClusterRouter {
         _ write: KeyedCommand, of connection: RoutedConnection, notBefore: Version,
         reply: inout ReplyBuffer, observe: (inout ShardInstance) -> Void = { _ in }
     ) -> ClientUpload.Start {
-        let (key, hash, start) = (Array(write.key), write.hash, reply.bytes.count)
+        let key = Array(write.key)
+        let hash = write.hash
+        let start = reply.bytes.count
         let (command, line, request) = textLine(of: write, key)
         let moment = Moment(
             now, notBefore: notBefore, writtenSince: addressBound(of: connection, write.key))
@@ -86,7 +88,10 @@ extension ClusterRouter {
         _ done: consuming ClientUpload, isWhole: Bool, of connection: inout RoutedConnection,
         behind reply: inout ReplyBuffer, observe: (inout ShardInstance) -> Void = { _ in }
     ) -> ClientUpload.End {
-        let (command, key, hash, request) = (done.command, done.key, done.hash, done.request)
+        let command = done.command
+        let key = done.key
+        let hash = done.hash
+        let request = done.request
         // The key may have moved to another owner, and a flush may have begun, since the command
         // line arrived.
         let (place, isCovered) = key.withUnsafeBytes {
@@ -108,7 +113,9 @@ extension ClusterRouter {
             if command.reportsErrors { reply.bytes.append("CLIENT_ERROR bad data chunk\r\n") }
             return .executed
         }
-        let (line, start, host) = (done.line, reply.bytes.count, host)
+        let line = done.line
+        let start = reply.bytes.count
+        let host = host
         let bound = key.withUnsafeBytes { addressBound(of: connection, $0) }
         let moment = Moment(now, notBefore: notBefore, writtenSince: bound)
         var upload: Upload? = done.upload
@@ -203,7 +210,8 @@ extension ClusterRouter {
             }
             return nil
         }
-        let (host, moment) = (host, Moment(now, notBefore: notBefore))
+        let host = host
+        let moment = Moment(now, notBefore: notBefore)
         var needs: ReplyNeeds?
         let execution = host.use(hash) { shard -> Execution? in
             if replaces, shard.rounds.isKept(hash) || isBehindDeferred(hash, connection) {

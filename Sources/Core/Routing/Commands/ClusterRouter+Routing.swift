@@ -17,7 +17,10 @@ struct RoutedCommands {
     @usableFromInline var copyReads = 0
 
     @inlinable
-    mutating func removeAll() { (calmMembers, copyReads) = (0, 0) }
+    mutating func removeAll() {
+        calmMembers = 0
+        copyReads = 0
+    }
 
     func isCalm(_ member: Int) -> Bool { member < 64 && calmMembers & 1 &<< UInt64(member) != 0 }
 }
@@ -57,7 +60,8 @@ extension ClusterRouter {
         case .copy(let held):
             guard !connection.isPeer else { return route }
             // Looking for the copy takes a lock, so do that only if a miss could not be forwarded.
-            let (owner, heldBytes) = (Int(held.owner), replies.connections.heldBytes)
+            let owner = Int(held.owner)
+            let heldBytes = replies.connections.heldBytes
             let mayMiss =
                 isCalm(owner) && forwarder.reads.isFree(beside: routed.copyReads, heldBytes)
             routed.copyReads &+= 1

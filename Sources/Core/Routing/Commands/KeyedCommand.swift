@@ -105,7 +105,8 @@ public struct KeyedCommand {
             return shard.retrieve(
                 verb, key: key.bytes, hash: hash, exptime: Int64(exptime), at: now, reply: &reply)
         case .text(let line), .plainMetaGet(let line):
-            let (input, value) = (line.input, line.value)
+            let input = line.input
+            let value = line.value
             return shard.execute(
                 line.command.pointee, line: input.bytes, key: key.bytes, hash: hash,
                 value: value.bytes, at: now, reply: &reply)

@@ -98,7 +98,7 @@ struct CopyKeeper: ~Copyable {
     }
 
     /// Stores the copies that a reply's note grants, and returns the reply without the note.
-    mutating func takeNote(
+    mutating func applyNote(
         _ frame: PeerFrame, _ payload: UnsafeRawBufferPointer, over link: Int,
         _ forwarder: borrowing Forwarder
     ) throws(PeerFrameError) -> UnsafeRawBufferPointer {
@@ -138,7 +138,8 @@ struct CopyKeeper: ~Copyable {
         _ key: UnsafeRawBufferPointer, _ hash: KeyHash, _ held: HeldKey,
         _ forwarder: inout Forwarder
     ) {
-        let (now, isOfArc) = (forwarder.now, roles.isOfArc(hash))
+        let now = forwarder.now
+        let isOfArc = roles.isOfArc(hash)
         guard let owner = forwarder.table?.topology.members[Int(held.owner)].id,
             forwarder.openLink(to: owner) != nil,
             let session = host.leaseCells?.openSession(held.lease, at: now),

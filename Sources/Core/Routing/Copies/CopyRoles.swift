@@ -67,11 +67,11 @@ struct CopyRoles {
         }
         // This cannot throw, because the loop above stops at the set's limit.
         set = (try? HotSet(keys)) ?? HotSet()
-        takeArcs(table, lease)
+        addArcs(table, lease)
         isEmpty = roles.isEmpty && arcs.isEmpty
     }
 
-    private mutating func takeArcs(_ table: RoutingTable, _ lease: (NodeID) -> Int32?) {
+    private mutating func addArcs(_ table: RoutingTable, _ lease: (NodeID) -> Int32?) {
         let topology = table.topology
         let own = table.ownIndex.map { topology.members[$0].id }
         for arc in table.replicatedArcs {

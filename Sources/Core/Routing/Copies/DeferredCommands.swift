@@ -125,7 +125,8 @@ struct DeferredCommands: ~Copyable {
         guard replies.count < WaitReason.copies.limit.count else { return .refused }
         // Read the clock again, so that a slow event loop iteration does not shorten the time that
         // holders have to acknowledge.
-        let (ticket, now) = (DeferredResult.ticket(nextNumber, of: host.loop), host.now)
+        let ticket = DeferredResult.ticket(nextNumber, of: host.loop)
+        let now = host.now
         let command = QueuedCommand(
             ticket: ticket, bytes: text, key: key.withUnsafeBytes { Array($0) },
             deadline: deadline, writtenSince: writtenSince)
@@ -226,7 +227,8 @@ struct DeferredCommands: ~Copyable {
     /// Invalidates all copies of a key that is no longer hot.
     mutating func recall(_ hash: KeyHash) {
         // Read the clock again, because an outdated start time would make holders time out early.
-        let (host, now) = (host, host.now)
+        let host = host
+        let now = host.now
         host.use(hash) { $0.rounds.recall(hash, at: now, effects: &effects) }
         watch(host.shard(of: hash))
     }
@@ -287,7 +289,7 @@ extension DeferredResult {
 
 extension DeferredCommands {
     /// Applies the note of a near node's request, and keeps the answer for the request's reply.
-    mutating func take(
+    mutating func apply(
         _ note: NearNote, of holder: NodeID, in frame: PeerFrame, _ gate: ServeGate?,
         at now: ClockReading
     ) {
@@ -321,7 +323,8 @@ extension DeferredCommands {
             grant.refusal = .forbidden
             return grant
         }
-        let (host, moment) = (host, Moment(now, notBefore: notBefore))
+        let host = host
+        let moment = Moment(now, notBefore: notBefore)
         let startsRound = host.use(hash) { shard in
             let mayKeep = host.useSessions(at: now.instant) {
                 $0.mayKeep(holder, session: fetch.session, at: now.instant)

@@ -136,7 +136,11 @@ struct LoopCopies: ~Copyable {
 
     /// Replaces a key's copy.
     mutating func keep(_ item: ItemSnapshot?, from source: Source, at index: Int) {
-        guard let item else { return (entries[index].copy, entries[index].keeper) = (nil, nil) }
+        guard let item else {
+            entries[index].copy = nil
+            entries[index].keeper = nil
+            return
+        }
         let keeper = Keeper(item.snapshot)
         entries[index].keeper = keeper
         entries[index].copy = Copy(

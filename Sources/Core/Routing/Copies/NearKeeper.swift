@@ -40,7 +40,8 @@ struct NearKeeper {
 
     init?(_ host: any RouterHost) {
         guard let near = host.near else { return nil }
-        (self.host, self.near) = (host, near)
+        self.host = host
+        self.near = near
     }
 
     /// Assigns a read lease to every member that may own keys.
@@ -71,11 +72,16 @@ struct NearKeeper {
         guard let leases = host.leaseCells, forwarder.links.number(at: read.member) != nil else {
             return nil
         }
-        let (key, hash, now) = (read.command.key, read.command.hash, forwarder.now)
-        var (result, isKnown, isValid): (CommandResult?, Bool, Bool) = (nil, false, false)
+        let key = read.command.key
+        let hash = read.command.hash
+        let now = forwarder.now
+        var result: CommandResult?
+        var isKnown = false
+        var isValid = false
         read.region.withPart(of: hash) { part in
             part.use(key.bytes, hash) { copy, value in
-                (isKnown, isValid) = (true, read.region.serves(copy, under: leases, at: now))
+                isKnown = true
+                isValid = read.region.serves(copy, under: leases, at: now)
                 guard isValid, !copy.isMiss || read.acceptsMiss else { return false }
                 read.command.answer(with: copy, CopiedValue(value), into: &reply)
                 result = CommandResult(copy.isMiss ? .miss : .hit, valueCount: value.count)
@@ -94,7 +100,8 @@ struct NearKeeper {
     private mutating func fetch(
         _ read: NearRead, isKnown: Bool, isHot: Bool, _ forwarder: borrowing Forwarder
     ) {
-        let (hash, now) = (read.command.hash, forwarder.now)
+        let hash = read.command.hash
+        let now = forwarder.now
         guard let (link, cell) = directory(at: read.member, forwarder.links),
             !large.contains(hash)
         else { return }
@@ -109,7 +116,8 @@ struct NearKeeper {
             }
             var fetch = NearFetch(session: session, key: Array(read.command.key))
             // Most misses are followed by a write, which would only have to end the known miss.
-            (fetch.keepsMiss, fetch.isHot) = (earlier >= 2 && read.acceptsMiss, isHot)
+            fetch.keepsMiss = earlier >= 2 && read.acceptsMiss
+            fetch.isHot = isHot
             return fetches.begin(
                 .init(fetch, cell: cell, region: read.region.number, since: now), hash)
         }
@@ -157,7 +165,9 @@ struct NearKeeper {
             value.count == grant.valueCount
         else { return false }
         var copy = RegionCopy(grant.hash, session: pending.fetch.session, cell: Int(pending.cell))
-        (copy.flags, copy.cas, copy.hasBinaryKey) = (grant.flags, grant.cas, grant.hasBinaryKey)
+        copy.flags = grant.flags
+        copy.cas = grant.cas
+        copy.hasBinaryKey = grant.hasBinaryKey
         copy.isMiss = grant.kind == .miss
         var isKept = false
         near.forEachRegion { region in
@@ -193,15 +203,18 @@ struct NearKeeper {
     func prepare(_ command: borrowing PeerCommand, to member: Int, _ forwarder: borrowing Forwarder)
     {
         guard command.failure.isOfChange, !command.verb.mayReturnValue else { return }
-        let (hash, owner) = (command.hash, directory(at: member, forwarder.links))
+        let hash = command.hash
+        let owner = directory(at: member, forwarder.links)
         let now = forwarder.now
         let session = owner.flatMap { host.leaseCells?.openSession($0.cell, at: now) }
         let release = near.useFetches { fetches -> NearRelease? in
-            var (wasHeld, reads) = (fetches.noteWrite(hash), 0)
+            var wasHeld = fetches.noteWrite(hash)
+            var reads = 0
             near.forEachRegion { region in
                 region.withPart(of: hash) { part in
                     guard let count = part.reads(of: hash) else { return }
-                    (wasHeld, reads) = (true, reads + count)
+                    wasHeld = true
+                    reads += count
                     part.forget(hash)
                 }
             }
@@ -228,7 +241,9 @@ struct NearKeeper {
     ///
     /// Event loop 0 calls this whenever it renews the leases.
     mutating func tend(_ forwarder: inout Forwarder) {
-        let (now, before, cells) = (forwarder.now, programReads, cells)
+        let now = forwarder.now
+        let before = programReads
+        let cells = cells
         guard now >= nextTending, let leases = host.leaseCells, let table = forwarder.table else {
             return
         }

@@ -71,7 +71,8 @@ struct FillEndings: Sendable {
     mutating func listen(
         _ hash: KeyHash, in shards: borrowing some ShardSet, at now: Instant
     ) -> Bool {
-        let (number, loop) = (shards.shard(of: hash), loop)
+        let number = shards.shard(of: hash)
+        let loop = loop
         let isHeld = shards.use(number) { $0.fills.listen(hash, loop: loop, at: now) }
         if isHeld && !self.shards.contains(number) { self.shards.append(number) }
         return isHeld

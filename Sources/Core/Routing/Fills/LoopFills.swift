@@ -118,7 +118,8 @@ struct LoopFills {
     mutating func release(
         _ hash: KeyHash, of connection: ConnectionNumber, request: UInt64?, at now: Instant
     ) {
-        let (host, holder) = (host, holder(connection, request))
+        let host = host
+        let holder = holder(connection, request)
         host.use(hash) { shard in
             shard.fills.release(hash, by: holder, at: now)
             endings.collect(from: &shard)
@@ -128,7 +129,9 @@ struct LoopFills {
     /// Releases a closing connection's fill leases and cancels its waiting read.
     mutating func disconnect(_ connection: ConnectionNumber, _ forwarder: inout Forwarder) {
         reads.forget(connection)
-        let (host, now, number) = (host, forwarder.now, holder(connection, nil).connection)
+        let host = host
+        let now = forwarder.now
+        let number = holder(connection, nil).connection
         if forwarder.replies.isPeer(connection) {
             host.forEach { shard in
                 shard.fills.releaseAll(of: number, at: now)
@@ -164,7 +167,8 @@ struct LoopFills {
         _ read: WaitingRead, _ connection: ConnectionNumber, at now: ClockReading,
         _ forwarder: inout Forwarder
     ) -> Int {
-        let (host, moment) = (host, Moment(now, notBefore: .lowest))
+        let host = host
+        let moment = Moment(now, notBefore: .lowest)
         let command = QueuedCommand(
             ticket: 0, bytes: read.text, key: read.key, deadline: read.deadline)
         let (answer, isLost) = host.use(read.hash) { shard in

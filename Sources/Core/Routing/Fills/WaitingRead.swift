@@ -51,7 +51,7 @@ struct WaitingRead: Sendable {
     }
 
     /// Returns the current retry delay and doubles the next one.
-    mutating func takePause() -> Interval {
+    mutating func nextPause() -> Interval {
         defer { pause = min(pause * 2, Self.longestPause) }
         return pause
     }

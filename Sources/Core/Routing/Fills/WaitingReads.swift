@@ -80,7 +80,7 @@ struct WaitingReads: Sendable {
             return answer(connection, with: reply, &forwarder)
         }
         read.losingReply = reply
-        let patience = isHeld ? Self.retryDelay : read.takePause()
+        let patience = isHeld ? Self.retryDelay : read.nextPause()
         read.state = .waiting(askAt: now + patience)
         reads[connection] = read
         waiting[read.hash.value, default: []].append(connection)
@@ -161,7 +161,7 @@ struct WaitingReads: Sendable {
             // that are already rescheduled, so that their backoff doubles only once.
             guard soon < askAt else { continue }
             read.state = .waiting(askAt: soon)
-            _ = read.takePause()
+            _ = read.nextPause()
             reads[connection] = read
         }
     }

@@ -88,7 +88,8 @@ extension ClusterRouter {
     ) {
         guard !barrier.isIdle(progress) else { return }
         barrier.review(progress, prefixes, at: now.instant)
-        let (isInFlight, done) = (barrier.isInFlight, progress.done)
+        let isInFlight = barrier.isInFlight
+        let done = progress.done
         let over = forwarder.unpause(.flush) { !isInFlight || done >= $0 }
         barrier.released = isInFlight ? barrier.released + over : []
     }

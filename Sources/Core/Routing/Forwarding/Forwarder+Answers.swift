@@ -43,7 +43,7 @@ extension Forwarder {
             return nil
         }
         guard frame.kind == .reply else {
-            takeBack(request, payload, frame.epoch, link)
+            handleRefusal(request, payload, frame.epoch, link)
             return nil
         }
         effects.append(.finished(FinishedRequest(request, .answered, at: heardAt)))
@@ -114,7 +114,7 @@ extension Forwarder {
 
     /// Retries or fails a refused request; the payload is the reason followed by the original
     /// request.
-    private mutating func takeBack(
+    private mutating func handleRefusal(
         _ request: PendingRequest, _ payload: UnsafeRawBufferPointer, _ epoch: UInt64,
         _ link: Int
     ) {
@@ -165,7 +165,8 @@ extension Forwarder {
 
             // An owner that only lacks a table is not lost, and a new backup may be partial.
             let isLost = !isPassing && reason != .behind
-            let (epoch, failed) = (reason == .moved ? epoch : 0, isLost ? link : nil)
+            let epoch = reason == .moved ? epoch : 0
+            let failed = isLost ? link : nil
             return request.failure.isOfChange
                 ? keepForRetry(request, text, epoch: epoch, failedOn: failed)
                 : repeatRead(request, text, epoch: epoch, failedOn: failed)

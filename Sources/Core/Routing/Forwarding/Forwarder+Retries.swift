@@ -24,12 +24,14 @@ extension Forwarder {
         guard table != nil, replies.client(of: request.connection) != nil else { return false }
         var request = request
         if request.attempts < .max { request.attempts += 1 }
-        (request.isUnordered, request.line) = (false, PendingRequest.noLine)
+        request.isUnordered = false
+        request.line = PendingRequest.noLine
         // If the key has moved, make the first retry immediately. Back off after that, because the
         // nodes' routing tables may differ for a while.
         let isFirst = epoch > 0 && request.attempts == 1
         var retry = ParkedCommand(request, text, for: .owner)
-        (retry.due, retry.epoch) = (isFirst ? now : request.nextSending(at: now), epoch)
+        retry.due = isFirst ? now : request.nextSending(at: now)
+        retry.epoch = epoch
         let failed = link.flatMap { links[$0] }
         if let failed { links.activate(failed) }
         if request.waitsForOwner(outages) {

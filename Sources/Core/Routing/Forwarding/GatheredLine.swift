@@ -62,7 +62,8 @@ struct RetrievalText: ~Copyable {
     /// Clears the line but keeps its capacity.
     mutating func removeAll() {
         text.removeAll()
-        (keyCount, keyBits) = (0, 0)
+        keyCount = 0
+        keyBits = 0
     }
 }
 

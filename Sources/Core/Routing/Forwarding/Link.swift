@@ -165,7 +165,8 @@ struct LinkState: ~Copyable {
     /// Marks the link as open.
     mutating func open(_ clockDistance: ClockOffset) {
         precondition(open == nil, "cannot open a link that is already open")
-        (isOpening, open) = (false, .allocate(capacity: 1))
+        isOpening = false
+        open = .allocate(capacity: 1)
         open?.initialize(to: OpenLink(clockDistance, first: next))
     }
 

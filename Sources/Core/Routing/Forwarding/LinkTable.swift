@@ -97,7 +97,8 @@ public struct LinkTable: ~Copyable {
     /// Describes a link that has work and would not be visited, or returns nil if there is none.
     func brokenInvariant(_ outages: OutageState) -> String? {
         for case let link? in places {
-            let (number, isActive) = (link.pointee.number, link.pointee.isActive)
+            let number = link.pointee.number
+            let isActive = link.pointee.isActive
             guard active.count(where: { $0 == number }) == (isActive ? 1 : 0) else {
                 return "link \(number) is listed wrongly among the active links"
             }
@@ -112,7 +113,8 @@ public struct LinkTable: ~Copyable {
 
     /// Adds links to the new members in `table`, and returns the links that are no longer needed.
     mutating func install(_ table: RoutingTable, effects: inout [RouterEffect]) -> [Int] {
-        let (former, isLinked) = (numbers, table.linkedMembers)
+        let former = numbers
+        let isLinked = table.linkedMembers
         numbers = table.topology.members.enumerated().map { place, member in
             // An owner that was removed still needs its links to invalidate the near nodes' copies.
             guard isLinked[place] || table.ownIndex == nil else { return -1 }

@@ -11,8 +11,10 @@ internal import Primitives
 struct OpenLink: ~Copyable {
     /// The number of requests in flight at which new ones wait; at twice this number they fail.
     static let inFlightLimit = 4096
-    /// The unsent bytes at which new requests fail (`outputLimit`) or wait (`busyOutput`).
-    static let (outputLimit, busyOutput) = (64 << 20, 16 << 20)
+    /// The unsent bytes at which new requests fail.
+    static let outputLimit = 64 << 20
+    /// The unsent bytes at which new requests wait.
+    static let busyOutput = 16 << 20
     /// The number of the first request on a link; coherence messages use 0.
     static let firstNumber: UInt64 = 1
     /// The initial size of the ring buffer of requests.
@@ -184,7 +186,8 @@ struct OpenLink: ~Copyable {
             if let request = requests[place(of: number)].take() { all.append(request) }
         }
         oldest = next
-        (inFlight, awaitedReads) = (0, 0)
+        inFlight = 0
+        awaitedReads = 0
         return all
     }
 
@@ -325,8 +328,12 @@ struct OpenLink: ~Copyable {
 
     /// A description of the link's first violated invariant, or nil if all hold.
     var brokenInvariant: String? {
-        var (count, reads) = (0, 0)
-        forEach { (count, reads) = (count + 1, reads + $0.readKeys) }
+        var count = 0
+        var reads = 0
+        forEach {
+            count += 1
+            reads += $0.readKeys
+        }
         if reads != awaitedReads { return "\(reads) reads in flight, but \(awaitedReads) counted" }
         if count != inFlight { return "\(count) requests in flight, but \(inFlight) counted" }
         if oldest < next && requests[place(of: oldest)] == nil { return "the oldest slot is empty" }

@@ -59,8 +59,10 @@ struct PendingRequest: Sendable {
 
     /// The value of ``part`` for a request whose reply is not merged.
     static let noPart: Int32 = -1
-    /// The values of ``line`` if no command line is kept, and for a delete that has no client.
-    static let (noLine, owedDelete): (Int16, Int16) = (-1, -2)
+    /// The value of ``line`` if no command line is kept.
+    static let noLine: Int16 = -1
+    /// The value of ``line`` for a delete that has no client.
+    static let owedDelete: Int16 = -2
 
     init(
         _ command: borrowing PeerCommand, of connection: ConnectionNumber, slot: Int,

@@ -218,7 +218,8 @@ struct ReadWindow: Sendable {
             }
         }
         waiting.removeSubrange(kept..<calledCount)
-        (calledCount, owesRead) = (0, false)
+        calledCount = 0
+        owesRead = false
     }
 
     /// Returns the time by which the clients that wait must be checked.
@@ -232,7 +233,8 @@ struct ReadWindow: Sendable {
         var heldBytes = 0
         for queue in connections.queues {
             heldBytes += queue.pointee.keptBytes
-            let (number, turn) = (queue.pointee.number, queue.pointee.readTurn)
+            let number = queue.pointee.number
+            let turn = queue.pointee.readTurn
             let places = waiting.count { $0 == number }
             guard places != (turn == .none || turn == .excused ? 0 : 1) else { continue }
             return "\(number) is \(turn), but has \(places) places in the read window's queue"

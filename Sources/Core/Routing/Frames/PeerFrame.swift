@@ -99,7 +99,8 @@ public struct PeerFrame: Equatable, Sendable {
     func encode(note: [UInt8], into writer: inout ByteWriter) {
         precondition(note.count <= UInt16.max, "a note has \(note.count) bytes")
         var header = self
-        (header.payloadCount, header.noteCount) = (payloadCount + note.count, note.count)
+        header.payloadCount = payloadCount + note.count
+        header.noteCount = note.count
         header.encode(into: &writer)
         writer.append(note.span.bytes)
     }

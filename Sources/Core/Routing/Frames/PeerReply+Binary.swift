@@ -87,9 +87,14 @@ extension PeerReply {
     private var item: Item? {
         guard let end = bytes.firstIndex(of: UInt8(ascii: "\n")), end > 0 else { return nil }
         let words = bytes[..<(end - 1)].split(separator: UInt8(ascii: " "))
-        var (flags, cas, count, isStale) = (UInt64(0), UInt64(0), UInt64(0), false)
+        var flags = UInt64(0)
+        var cas = UInt64(0)
+        var count = UInt64(0)
+        var isStale = false
         if words.count >= 5, words[0].elementsEqual("VALUE".utf8) {
-            (flags, count, cas) = (words[2].number, words[3].number, words[4].number)
+            flags = words[2].number
+            count = words[3].number
+            cas = words[4].number
         } else {
             if words.count > 1, words[0].elementsEqual("VA".utf8) { count = words[1].number }
             for word in words.dropFirst() {

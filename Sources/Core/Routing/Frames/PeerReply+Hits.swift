@@ -30,11 +30,11 @@ extension PeerReply {
         /// Consumes and returns the hits for the next `count` keys.
         mutating func take(_ count: Int) -> UnsafeRawBufferPointer {
             let start = hit
-            for _ in 0..<count { takeKey() }
+            for _ in 0..<count { skipKey() }
             return UnsafeRawBufferPointer(start: start, count: hit - start)
         }
 
-        private mutating func takeKey() {
+        private mutating func skipKey() {
             let begin = key + 1
             let other = hit + Self.headBytes
             var offset = 0

@@ -31,8 +31,10 @@ struct HandOffBudget {
     private var start = Instant(nanoseconds: 0)
     /// The cost of this slice's messages.
     private var charged = Interval.zero
-    /// The loop's total of requests at the end of the last slice, and in its last answer.
-    private var (counted, reported): (UInt64, UInt64) = (0, 0)
+    /// The loop's total of requests at the end of the last slice.
+    private var counted: UInt64 = 0
+    /// Its total at the time of its last answer.
+    private var reported: UInt64 = 0
     /// The requests that the other end has reported since the last slice.
     private var heard: UInt64 = 0
     /// True if neither end served a request between the last two slices.
@@ -62,8 +64,9 @@ struct HandOffBudget {
 
     /// Ends the slice, and schedules the next; `served` is ``RouterHost/servedRequests``.
     mutating func end(at now: Instant, served: UInt64? = nil) {
-        let requests = Self.take(served, since: &counted) + heard
-        (heard, isIdle) = (0, requests == 0)
+        let requests = Self.newRequests(served, since: &counted) + heard
+        heard = 0
+        isIdle = requests == 0
         guard !isIdle else { return next = start }
         let cost = min(now - start, Self.longestSlice) + charged
         let pause = min(cost * (Self.divisor - 1), Self.pausePerRequest * Int64(requests))
@@ -80,7 +83,7 @@ struct HandOffBudget {
         PeerFrame(kind, payloadCount: answer.count + 1, identifier: identifier, epoch: epoch)
             .encode(into: &output)
         answer.encode(into: &output)
-        output.append(UInt8(Self.take(served, since: &reported)))
+        output.append(UInt8(Self.newRequests(served, since: &reported)))
     }
 
     /// Records the requests that an answer reports; a release that reports none counts as busy.
@@ -91,7 +94,7 @@ struct HandOffBudget {
         heard = min(heard + UInt64(count), Self.manyRequests)
     }
 
-    private static func take(_ total: UInt64?, since last: inout UInt64) -> UInt64 {
+    private static func newRequests(_ total: UInt64?, since last: inout UInt64) -> UInt64 {
         guard let total else { return manyRequests }
         defer { last = total }
         return min(total &- last, manyRequests)

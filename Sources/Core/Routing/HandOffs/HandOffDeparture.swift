@@ -50,7 +50,8 @@ struct HandOffDeparture: Sendable {
     /// Records how many times the link has been opened, and returns true if it has been reopened.
     mutating func update(opening: Int, at now: Instant) -> Bool {
         guard opening != self.opening else { return false }
-        (self.opening, unanswered) = (opening, 0)
+        self.opening = opening
+        unanswered = 0
         if now - openedAt >= Self.silentTimeout { attempts = 0 }
         attempts += 1
         openedAt = now

@@ -81,7 +81,7 @@ public struct HandOffProgress: Sendable {
     }
 
     /// Merges the changed keys that one of the source's shards reported.
-    mutating func takeChanges(_ header: HandOffHeader, _ bytes: RawSpan) {
+    mutating func mergeChanges(_ header: HandOffHeader, _ bytes: RawSpan) {
         if arrival?.id == header.id { arrival?.warmReturn.mergeChanges(header, bytes) }
     }
 

@@ -66,7 +66,7 @@ extension LoopHandOffs {
             }
             return .applied
         case .changes:
-            progress.use { $0.takeChanges(header, bytes) }
+            progress.use { $0.mergeChanges(header, bytes) }
             return .notReady
         case .ready, .notReady, .applied, .refused, .askChanges: return nil
         }

@@ -147,7 +147,8 @@ public struct LoopHandOffs {
             !own.outgoing.contains { $0.handOff.id == departure.id }
         }
         let former = incoming?.handOff.id
-        let (table, count) = (own.table, shards.count)
+        let table = own.table
+        let count = shards.count
         shards.forEach(of: loop, among: loops) { shard in
             for departure in ended { shard.endHandOff(departure.id) }
             if let former, former != own.incoming?.handOff.id {
@@ -189,7 +190,9 @@ public struct LoopHandOffs {
 
     /// Runs one time slice of hand-off work, if one is due.
     mutating func drive(_ host: any RouterHost, _ forwarder: borrowing Forwarder) {
-        let (now, sentBefore, clock) = (forwarder.now, sentBytes, { host.now })
+        let now = forwarder.now
+        let sentBefore = sentBytes
+        let clock = { host.now }
         guard beginSlice(at: now, clock) else { return }
         var effects: [Effect] = []
         purge(in: host, at: now, clock)
@@ -244,7 +247,8 @@ public struct LoopHandOffs {
         in shards: borrowing some ShardSet, at now: Instant, _ clock: () -> Instant
     ) {
         guard isPurging else { return }
-        var (isDone, isWaiting) = (true, false)
+        var isDone = true
+        var isWaiting = false
         for number in stride(from: loop, to: shards.count, by: loops) {
             var hasMore = true
             while hasMore {
@@ -311,7 +315,10 @@ public struct LoopHandOffs {
     ) -> Bool {
         let departure = departures[place]
         let isUrgent = departure.isFinishing || departure.isFallingBehind
-        var (isReady, hasMoved, isFallingBehind, isLoading) = (true, false, false, false)
+        var isReady = true
+        var hasMoved = false
+        var isFallingBehind = false
+        var isLoading = false
         let limit = budget.isIdle ? Self.messageLimit.idle : Self.messageLimit.busy
         let ownCount = (shards.count - loop + loops - 1) / loops
         for turn in 0..<ownCount {
@@ -380,7 +387,7 @@ public struct LoopHandOffs {
     }
 
     /// Handles a reply from a target, and returns false if it is malformed.
-    mutating func takeAnswer(
+    mutating func handleAnswer(
         _ payload: RawSpan, in shards: borrowing some ShardSet, at now: Instant,
         effects: inout [Effect]
     ) -> Bool {
@@ -389,7 +396,7 @@ public struct LoopHandOffs {
         }
         var isOver = false
         shards.use(answer.stream) { shard in
-            shard.takeHandOffAnswer(answer)
+            shard.handleHandOffAnswer(answer)
             isOver = shard.isDelivered(answer.id)
         }
         if isOver { effects.append(.reached(.sourceEnds)) }

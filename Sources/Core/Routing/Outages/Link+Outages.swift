@@ -32,7 +32,8 @@ extension Link {
             lines.release(request.line)
             return .ordinary
         }
-        let (line, returned) = (lines.take(request.line).line, Array(payload[1...]))
+        let line = lines.take(request.line).line
+        let returned = Array(payload[1...])
         guard line.withUnsafeBytes({ SoftAnswer($0, request.failure, parser) }) != nil else {
             return .ordinary
         }

@@ -26,7 +26,12 @@ struct LinkWatch: Sendable {
     private var isProbing = false
 
     /// Records that bytes have arrived.
-    mutating func hear() { (silence, isSilent, isDoubted, lastCheck) = (.zero, false, false, nil) }
+    mutating func hear() {
+        silence = .zero
+        isSilent = false
+        isDoubted = false
+        lastCheck = nil
+    }
 
     /// Updates the silence; `isAwaited` is true if requests are in flight.
     mutating func check(isAwaited: Bool, at now: Instant) {
@@ -42,7 +47,8 @@ struct LinkWatch: Sendable {
         guard silence >= Self.probeDelay, !isProbing,
             now >= lastProbe + Self.checkInterval
         else { return false }
-        (lastProbe, isProbing) = (now, true)
+        lastProbe = now
+        isProbing = true
         return true
     }
 

@@ -194,8 +194,10 @@ struct LoopOutages {
         _ write: ParkedCommand, _ settled: [[UInt8]: OwedDeletes.Ownership],
         _ forwarder: inout Forwarder
     ) -> ParkedCommand? {
-        var (write, isUnknown) = (write, false)
-        let (request, now) = (write.request, forwarder.now)
+        var write = write
+        var isUnknown = false
+        let request = write.request
+        let now = forwarder.now
         if write.stage == .owed, let ownership = write.answer.flatMap({ settled[$0.key] }) {
             write.stage = .deleted
             isUnknown = !write.isErased(by: ownership)

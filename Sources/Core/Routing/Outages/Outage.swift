@@ -17,14 +17,20 @@ struct Outage: Equatable, Sendable {
     private var lastWrite: Instant
     private var hasRestarted = false
 
-    init(since began: Instant) { (self.began, lastWrite) = (began, began) }
+    init(since began: Instant) {
+        self.began = began
+        lastWrite = began
+    }
 
     /// Records a client's write that cannot be executed.
     ///
     /// After a gap the clock restarts, but only once. A node that was cut off from its clients as
     /// well thereby gets time to reconnect, and a lasting outage still ends in errors.
     mutating func noteWrite(at now: Instant) {
-        if !hasRestarted && isIdle(at: now) { (began, hasRestarted) = (now, true) }
+        if !hasRestarted && isIdle(at: now) {
+            began = now
+            hasRestarted = true
+        }
         lastWrite = now
     }
 

@@ -59,7 +59,8 @@ struct OutageState {
     /// Records whether this node has a serve lease.
     mutating func noteLease(isHeld: Bool) {
         hasLostLease = hasLease && !isHeld || hasLostLease && !isChecked
-        (hasLease, isChecked) = (isHeld, false)
+        hasLease = isHeld
+        isChecked = false
         if isHeld { leaseless = nil }
     }
 
@@ -94,7 +95,8 @@ struct OutageState {
         _ parser: RequestParser, at now: Instant
     ) -> Bool {
         // A write for this node's own key first reaches a link with its second attempt.
-        let (request, isNew) = (retry.request, retry.request.attempts <= 2)
+        let request = retry.request
+        let isNew = retry.request.attempts <= 2
         guard isEnabled,
             let answer = retry.text.withUnsafeBytes({ SoftAnswer($0, request.failure, parser) }),
             admitsWrite(isNew: isNew, at: now),
@@ -106,7 +108,8 @@ struct OutageState {
             hasSlowReplies = true
             guard answer.late != nil else { return true }
             let end = began + Outage.deleteWait
-            (retry.due, retry.isOverdue) = (min(retry.due, end), now >= end)
+            retry.due = min(retry.due, end)
+            retry.isOverdue = now >= end
             return true
         }
         let end = began + Outage.writeWait

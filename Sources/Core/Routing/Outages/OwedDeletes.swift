@@ -41,7 +41,8 @@ struct OwedDeletes {
         var isOutdated = false
 
         mutating func add(_ target: Target, since time: Instant) {
-            (since, isOutdated) = (max(since, time), true)
+            since = max(since, time)
+            isOutdated = true
             if !targets.contains(target) { targets.append(target) }
             if targets.contains(.any) || targets.count > Self.targetLimit { targets = [.any] }
         }
@@ -54,15 +55,19 @@ struct OwedDeletes {
         let epoch: UInt64
     }
 
-    /// The maximum number of deletes in flight, and of keys examined in one event loop iteration.
-    private static let (sentLimit, stepLimit) = (1_024, 256)
+    /// The maximum number of deletes in flight.
+    private static let sentLimit = 1_024
+    /// The maximum number of keys examined in one event loop iteration.
+    private static let stepLimit = 256
     /// The pause between two passes over the deletes that could not be delivered.
     private static let passInterval = Interval.milliseconds(10)
 
     private let host: any RouterHost
     private var debts: [[UInt8]: Debt] = [:]
-    /// The keys that the current pass has yet to examine, and those for the next pass.
-    private var (pass, nextPass): ([[UInt8]], [[UInt8]]) = ([], [])
+    /// The keys that the current pass has yet to examine.
+    private var pass: [[UInt8]] = []
+    /// The keys for the next pass.
+    private var nextPass: [[UInt8]] = []
     private var passDue = Instant.distantPast
     private var sent: [Int: SentDelete] = [:]
     private var nextNumber = 0
@@ -88,7 +93,8 @@ struct OwedDeletes {
     mutating func owe(
         _ key: [UInt8], _ target: Target, since: Instant, _ forwarder: borrowing Forwarder
     ) -> Bool {
-        let (hash, now) = (KeyHash(of: key.span.bytes), forwarder.now)
+        let hash = KeyHash(of: key.span.bytes)
+        let now = forwarder.now
         if debts[key] == nil {
             guard host.useOutageLedger({ $0.add(hash, keyBytes: key.count) }) else { return false }
             nextPass.append(key)
@@ -116,7 +122,8 @@ struct OwedDeletes {
         guard let table = forwarder.table else { return nil }
         let hash = KeyHash(of: key.span.bytes)
         let route = table.route(key.span.bytes, hash)
-        let (epoch, lowest) = (table.arcEpoch(route), table.minVersion(of: key.span.bytes, hash))
+        let epoch = table.arcEpoch(route)
+        let lowest = table.minVersion(of: key.span.bytes, hash)
         return Ownership(
             owner: table.topology.members[Int(route.owner)].id,
             emptySince: lowest >= Version(epoch: epoch, counter: 0) ? epoch : 0)
@@ -126,7 +133,10 @@ struct OwedDeletes {
 
     /// Sends the next deletes whose owners can be reached.
     mutating func send(_ forwarder: inout Forwarder) {
-        if pass.isEmpty && forwarder.now >= passDue { (pass, nextPass) = (nextPass.reversed(), []) }
+        if pass.isEmpty && forwarder.now >= passDue {
+            pass = nextPass.reversed()
+            nextPass = []
+        }
         guard !pass.isEmpty else { return }
         for _ in 0..<min(Self.stepLimit, Self.sentLimit - sent.count) {
             guard let key = pass.popLast() else { break }
@@ -207,7 +217,10 @@ struct OwedDeletes {
             settled[key] = delete.ownership
         }
         forwarder.outages.deleteResults.removeAll()
-        if debts.isEmpty { (debts, sent) = ([:], [:]) }
+        if debts.isEmpty {
+            debts = [:]
+            sent = [:]
+        }
         return settled
     }
 }

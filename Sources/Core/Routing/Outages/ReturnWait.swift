@@ -32,11 +32,18 @@ struct ReturnWait {
     @inline(never)
     private mutating func noteChange(isHeld: Bool, at now: Instant) {
         // A process that never had a lease has no keys to wait for.
-        guard isHeld else { return (isActive, regainedAt) = (lastSign != nil, nil) }
+        guard isHeld else {
+            isActive = lastSign != nil
+            regainedAt = nil
+            return
+        }
         let since = regainedAt ?? now
         regainedAt = since
         guard now - since >= Self.limit else { return }
-        (isActive, lastSign, regainedAt, end) = (false, now, nil, nil)
+        isActive = false
+        lastSign = now
+        regainedAt = nil
+        end = nil
     }
 
     /// Records a new routing table.

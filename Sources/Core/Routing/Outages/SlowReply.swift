@@ -114,7 +114,8 @@ extension Forwarder {
         let number: Int
 
         init(_ request: PendingRequest) {
-            (connection, number) = (request.connection, request.slot)
+            connection = request.connection
+            number = request.slot
         }
     }
 

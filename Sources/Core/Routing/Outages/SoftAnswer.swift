@@ -98,7 +98,8 @@ struct SoftAnswer: Equatable, Sendable {
         case .metaArithmetic: early = reply(meta.has("N") ? "NS" : "NF")
         case _ where meta.has("C"): early = reply("NF")
         case _ where meta.mode == UInt8(ascii: "E"):
-            (early, late) = (reply("NS"), reply("NS"))
+            early = reply("NS")
+            late = reply("NS")
         default:
             early = reply("NS")
             guard meta.mode == 0 || meta.mode == UInt8(ascii: "S") else { return }

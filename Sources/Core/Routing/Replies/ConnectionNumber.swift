@@ -55,13 +55,15 @@ public struct ConnectionTable: ~Copyable {
             let number = ConnectionNumber(
                 place: place, generation: queue.pointee.number.generation &+ 1)
             queue.pointee = ReplyQueue(client, number, isPeer: isPeer)
-            (queue.pointee.heldBytes, queue.pointee.slotLimit) = (held, slotLimit)
+            queue.pointee.heldBytes = held
+            queue.pointee.slotLimit = slotLimit
             return number
         }
         let number = ConnectionNumber(place: Int32(places.count), generation: 0)
         let queue = UnsafeMutablePointer<ReplyQueue>.allocate(capacity: 1)
         queue.initialize(to: ReplyQueue(client, number, isPeer: isPeer))
-        (queue.pointee.heldBytes, queue.pointee.slotLimit) = (held, slotLimit)
+        queue.pointee.heldBytes = held
+        queue.pointee.slotLimit = slotLimit
         places.append(queue)
         return number
     }

@@ -37,7 +37,9 @@ struct GatheredOrder: ~Copyable {
 
     /// Resets the order at a command's first remote key; `composed` is the reply's size so far.
     mutating func begin(at composed: Int) {
-        (count, partCount, keyCount) = (0, 0, 0)
+        count = 0
+        partCount = 0
+        keyCount = 0
         start = composed
         end = composed
     }
@@ -172,7 +174,8 @@ final class HitMerge {
         _ readers: UnsafeMutableBufferPointer<PeerReply.HitReader>, _ kept: UnsafeRawBufferPointer,
         to target: UnsafeMutableRawPointer
     ) -> Int {
-        var (used, own) = (0, 0)
+        var used = 0
+        var own = 0
         for run in runs {
             let bytes: UnsafeRawBufferPointer
             if run.part == GatheredOrder.ownHits {

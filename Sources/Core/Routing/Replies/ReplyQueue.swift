@@ -28,8 +28,10 @@ struct ReplyQueue: ~Copyable {
 
     /// The number of pending replies at which the connection stops executing commands.
     static let slotLimit = 1024
-    /// The maximum number of reads in flight, and the target for the total size of their replies.
-    private static let (readLimit, expectedBytes) = (256, 4 << 20)
+    /// The maximum number of reads in flight.
+    private static let readLimit = 256
+    /// The target for the total size of their replies.
+    private static let expectedBytes = 4 << 20
     /// The number of buffered bytes at which the connection stops executing commands.
     static let byteLimit = 1 << 20
     /// The maximum number of bytes passed to the event loop at a time.
@@ -38,8 +40,10 @@ struct ReplyQueue: ~Copyable {
     static let handedBytes = 1 << 20
     /// The number of reads allowed in flight before any reply size is known.
     static let firstWindow = 32
-    /// The capacity for ready replies that a busy connection keeps, and that an idle one keeps.
-    static let (busyCapacity, idleCapacity) = (16 << 10, 1 << 10)
+    /// The capacity for ready replies that a busy connection keeps.
+    static let busyCapacity = 16 << 10
+    /// The capacity that an idle connection keeps.
+    static let idleCapacity = 1 << 10
 
     /// The event loop's identifier for the connection, or 0 if the queue is unused.
     let client: UInt
@@ -298,7 +302,10 @@ struct ReplyQueue: ~Copyable {
     /// Frees the buffers if the queue is empty and they have grown large.
     mutating func releaseIdleBuffers() {
         guard isEmpty && capacity > Self.idleCapacity else { return }
-        (readyBytes, handed, slots, head) = ([], 0, [], 0)
+        readyBytes = []
+        handed = 0
+        slots = []
+        head = 0
     }
 
     // MARK: Slow replies
@@ -416,7 +423,8 @@ extension ReplyQueue {
 
     /// A description of the queue's first violated invariant, or nil if all hold.
     var brokenInvariant: String? {
-        var (bytes, further) = (0, 0)
+        var bytes = 0
+        var further = 0
         for slot in slots.dropFirst(head) {
             further += slot.keyCount - 1
             switch slot.reply {

@@ -30,8 +30,10 @@ public struct RouterRestart {
     private var began: Instant?
     /// True if this event loop was renewing read leases when it began to retire.
     private var hasReadLeases = false
-    /// The links that have been sent this stage's signal, and those that have answered it.
-    private var (told, answered): (Set<ConnectionNumber>, Set<ConnectionNumber>) = ([], [])
+    /// The links that have been sent this stage's signal.
+    private var told: Set<ConnectionNumber> = []
+    /// The links that have answered it.
+    private var answered: Set<ConnectionNumber> = []
     /// The links that never answered the notice, for which the restart does not wait.
     private var silent: Set<ConnectionNumber> = []
     /// The links that wait for ``RestartSignal/serving``, each listed once.
@@ -40,8 +42,10 @@ public struct RouterRestart {
     /// Begins a stage; call this between two iterations.
     public static func enter(_ stage: RestartStage, _ router: inout ClusterRouter) {
         var restart = RouterRestart()
-        (restart.stage, restart.isBusy) = (stage, stage != .serving)
-        (restart.silent, restart.holding) = (router.restart.silent, router.restart.holding)
+        restart.stage = stage
+        restart.isBusy = stage != .serving
+        restart.silent = router.restart.silent
+        restart.holding = router.restart.holding
         if stage == .retiring {
             restart.hasReadLeases = router.copies.renewalDue != nil
             if router.host.loop == 0 { recallCopies(router.host, &router.forwarder) }
@@ -93,7 +97,8 @@ public struct RouterRestart {
     /// Advances the current stage at the end of an iteration, and reports its end.
     mutating func step(_ host: any RouterHost, _ forwarder: inout Forwarder) {
         guard stage != .arriving || forwarder.table != nil else { return }
-        let (now, began) = (forwarder.now, began ?? forwarder.now)
+        let now = forwarder.now
+        let began = began ?? forwarder.now
         self.began = began
         guard hasEnded(after: now - began, host, &forwarder) else { return }
         isBusy = false

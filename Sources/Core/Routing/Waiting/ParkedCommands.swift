@@ -20,8 +20,10 @@ struct ParkedCommand: Sendable {
     var end: Instant
     /// The link that the request waits for, if it does not wait for an owner or a delete.
     var link: Int?
-    /// The earliest time, and the lowest epoch of this node's table, for sending the request again.
-    var (due, epoch): (Instant, UInt64) = (Instant.distantPast, 0)
+    /// The earliest time for sending the request again.
+    var due = Instant.distantPast
+    /// The lowest epoch of this node's table for sending it again.
+    var epoch: UInt64 = 0
     /// The replies of a write that gets a soft answer if it finds no owner.
     var answer: SoftAnswer?
     /// True if the write is never sent, and waits only for the earlier commands on its key.
@@ -34,12 +36,19 @@ struct ParkedCommand: Sendable {
 
     /// Creates a command that waits until the reason's timeout has passed since it arrived.
     init(_ request: PendingRequest, _ text: [UInt8], for reason: WaitReason) {
-        (self.reason, self.request, self.text) = (reason, request, text)
+        self.reason = reason
+        self.request = request
+        self.text = text
         end = reason.timeout.map { request.beganAt + $0 } ?? request.deadline
     }
 
     /// Decides that the write is not sent, and frees its value.
-    mutating func giveUp(at now: Instant) { (isGivenUp, text, due, epoch) = (true, [], now, 0) }
+    mutating func giveUp(at now: Instant) {
+        isGivenUp = true
+        text = []
+        due = now
+        epoch = 0
+    }
 
     /// Returns true if the request is due, given the epoch of the event loop's routing table.
     func isDue(at now: Instant, epoch: UInt64) -> Bool {
@@ -72,7 +81,8 @@ struct ParkedCommands {
     ///
     /// Writes that were given up leave at once, so they have additional places.
     func hasRoom(for command: ParkedCommand) -> Bool {
-        let ((commands, bytes), limit) = (lists[Int(command.reason.rawValue)], command.reason.limit)
+        let (commands, bytes) = lists[Int(command.reason.rawValue)]
+        let limit = command.reason.limit
         return commands.count / (command.isGivenUp ? 2 : 1) < limit.count
             && bytes + command.text.count <= limit.bytes
     }
@@ -80,7 +90,8 @@ struct ParkedCommands {
     /// Adds a command, or returns false if there is no room.
     mutating func add(_ command: ParkedCommand) -> Bool {
         guard hasRoom(for: command) else { return false }
-        let (list, request) = (Int(command.reason.rawValue), command.request)
+        let list = Int(command.reason.rawValue)
+        let request = command.request
         // A request that was refused twice may be older than those already listed. Order by
         // connection, because a multi-key retrieval may share keys with any of its requests.
         let later =

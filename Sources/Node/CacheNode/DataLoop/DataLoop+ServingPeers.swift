@@ -133,7 +133,7 @@ extension DataLoop {
             let note = UnsafeRawBufferPointer(
                 start: windows[window].base + (start - frame.noteCount), count: frame.noteCount)
             do throws(PeerFrameError) {
-                try router.takeNote(frame, note, of: node)
+                try router.applyNote(frame, note, of: node)
             } catch { return refusePeer(connection, error) }
         }
         let isOfReads = windows[window].isAtRead

@@ -57,7 +57,7 @@ extension WholeCluster {
             let note = try NearNote(protobuf: frame.note)
             world.coverage.add(.nearFetches, UInt64(note.fetches.count))
             if note.release != nil { world.coverage.add(.ownCopiesReleased) }
-            try frame.note.withUnsafeBytes { try loop.router.takeNote(header, $0, of: frame.node) }
+            try frame.note.withUnsafeBytes { try loop.router.applyNote(header, $0, of: frame.node) }
         } catch { throw Finding("messages survive their encoding", "\(frame.note): \(error)") }
     }
 

@@ -76,7 +76,7 @@ extension NearStation {
                 if let refusal = router.refusal(of: header) {
                     return router.refuse(header.identifier, refusal, into: &reply.bytes)
                 }
-                if header.noteCount > 0 { try router.takeNote(header, payload, of: id) }
+                if header.noteCount > 0 { try router.applyNote(header, payload, of: id) }
                 execution = execute(header, frame.text, of: &peer, into: &reply)
             }
         } catch { throw Finding("messages survive their encoding", "\(error)") }
