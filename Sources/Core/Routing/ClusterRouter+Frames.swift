@@ -171,6 +171,7 @@ extension ClusterRouter {
         // Read the clock again in case the loop has stalled. A write past its deadline could
         // overwrite newer writes, whereas a late read is harmless.
         let isOverdue = !isUnordered && host.now > deadline
+        assert(forwarder.waits.servedNeeds.isEmpty, "a request inherits another's needs")
         served = ServedRequest(
             identifier, deadline: deadline, isUnordered: isUnordered, isOverdue: isOverdue,
             epoch: forwarder.epoch, at: now.instant,
@@ -195,11 +196,12 @@ extension ClusterRouter {
         guard let request = served.take() else { return }
         let start = request.start
         let identifier = request.identifier
-        let needs = request.needs
         let (isAnswered, pins) = request.finish(
             text, epoch: forwarder.epoch, at: now.instant, into: &reply)
         if !pins.isEmpty { host.unpin(pins) }
-        guard isAnswered, !needs.isEmpty else { return }
+        guard !forwarder.waits.servedNeeds.isEmpty else { return }
+        let needs = exchange(&forwarder.waits.servedNeeds, with: ReplyNeeds())
+        guard isAnswered else { return }
         let frame = host.take(from: start, of: &reply)
         hold(
             HeldReply(frame, at: reply.count, for: .frame(connection, identifier: identifier)),
@@ -208,7 +210,8 @@ extension ClusterRouter {
 
     /// Discards the request being executed after its link closed; returns false if there is none.
     public mutating func abandonRequest() -> Bool {
-        served.take() != nil
+        forwarder.waits.servedNeeds = ReplyNeeds()
+        return served.take() != nil
     }
 
     // MARK: Other event loops

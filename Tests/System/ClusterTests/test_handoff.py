@@ -2,15 +2,15 @@
 
 import signal
 import threading
-import time
-from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
+from bench import end_of, start
 from blackbox.cluster import Cluster, Node, run_kiln
 from blackbox.faults import add, await_balance, go_through
 from blackbox.judging import judging_clients
 from blackbox.timing import Timing
+from blackbox.waiting import wait_until
 from blackbox.wire import Connection, ServerClosed
 
 
@@ -125,23 +125,21 @@ def test_whoever_dies_in_a_hand_off_leaves_one_owner_and_nothing_stale(point: st
     go_through([point])
 
 
-def test_a_writer_of_large_values_is_throttled_so_that_a_drain_ends() -> None:
-    value = b"v" * 200_000
-    with Cluster([1, 1], "-m", "256") as cluster:
+def test_writers_of_large_values_are_throttled_so_that_a_drain_ends() -> None:
+    """Unless they are throttled, these writers change more bytes than a hand-off can send."""
+    with Cluster([1, 30], "-m", "512", "--hot-keys", "off") as cluster:
         await_balance(cluster)
-        source, target = cluster.nodes[1], cluster.nodes[0]
-        keys = [key.encode() for key, owner in cluster.owners([f"k{n}" for n in range(200)]).items() if owner == 1]
-        writes = b"".join(b"set %b 0 0 %d\r\n%b\r\n" % (key, len(value), value) for key in keys)
-        with ThreadPoolExecutor(1) as pool, source.connect() as connection:
-            drain = None
-            longest = 0.0
-            while drain is None or not drain.done():
-                began = time.monotonic()
-                connection.send(writes)
-                assert {connection.read_line() for _ in keys} == {b"STORED"}
-                longest = max(longest, (time.monotonic() - began) / len(keys))
-                drain = drain or pool.submit(run_kiln, "drain", "n1", "--server", source.name, timeout=25)
-            print(longest, drain.result())
-            assert drain.result().returncode == 0, drain.result().stderr
-        with target.connect() as connection:
-            assert all(connection.get(key) == value for key in keys)
+        target, source = cluster.nodes
+        writers = start(
+            "load", "--server", source.name, "--ratio", "1:0", "--value-size", "200000", "--clients", "32",
+            "--key-count", "1000", "--keys", "uniform", "--time", "120", "--warmup", "0", "--quiet", "-o", "json",
+        )
+        try:
+            wait_until(lambda: int(source.statistics()["cmd_set"]) > 1_500, "the writers have begun")
+            drained = run_kiln("drain", "n1", "--server", source.name, timeout=60)
+        finally:
+            writers.send_signal(signal.SIGINT)
+            done = end_of(writers)
+        assert drained.returncode == 0, drained.stderr
+        assert done.report["runs"][-1]["errors"] == 0
+        assert target.statistics()["curr_items"] == "1000"

@@ -248,6 +248,9 @@ import Testing
         _ = link.send()
         #expect(isFallingBehind(keys[0]))
         link.settle()
+        #expect(isFallingBehind(keys[0]), "the arcs switch before the writers go on")
+        link.advance(seconds: 0.5)
+        link.settle()
         #expect(!isFallingBehind(keys[0]))
         link.finish()
     }
@@ -308,6 +311,8 @@ import Testing
             link.advance(seconds: 0.001)
         }
         #expect(isFallingBehind())
+        link.settle()
+        link.advance(seconds: 0.5)
         link.settle()
         #expect(!isFallingBehind())
         link.finish()

@@ -196,6 +196,8 @@ import Testing
     @Test(arguments: [false, true])
     func aReplyLeavesWithItsLastNeed(isFlashFirst: Bool) {
         _ = bench.run(set(chosen), of: client)
+        // The backup is sent while the value is still in memory.
+        bench.router.tendBackups()
         bench.turn()
         let (bytes, hash, now) = (Array(chosen.utf8), bench.hash(chosen), bench.now)
         _ = bench.host.shard.store.demote(bytes.span.bytes, hash: hash, at: now)

@@ -32,6 +32,16 @@ import Testing
         #expect(bench.paused.isEmpty)
     }
 
+    @Test func writersOfLargeValuesShareTheirTurns() {
+        let clients = (0..<100).map { _ in bench.connect() }
+        for client in clients { bench.router.slowDown(client, bytes: 400_000) }
+        let paused = [9, 1, 90, 299, 1].map { (milliseconds: Int64) in
+            bench.pass(milliseconds: milliseconds)
+            return bench.paused.count
+        }
+        #expect(paused == [100, 99, 90, 61, 0], "none waits for more than 400 ms")
+    }
+
     @Test func aReplyDoesNotEndThePause() {
         let client = bench.connect()
         bench.router.slowDown(client)

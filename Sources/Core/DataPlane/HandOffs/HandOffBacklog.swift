@@ -4,15 +4,13 @@ import Primitives
 
 /// The items waiting to be sent in one shard's hand-off stream.
 struct HandOffBacklog {
-    /// The maximum keys and bytes in a backlog that counts as short.
-    ///
-    /// The target can apply that much in a millisecond or two.
+    /// The maximum number of keys in a backlog that counts as short.
     static let keyLimit = 512
+    /// Its maximum size; the target can apply that much in a millisecond or two.
     static let byteLimit = 512 << 10
-    /// Writers are throttled once this many keys are queued.
-    ///
-    /// `outrunLimit` applies after the scan, and `scanOutrunLimit` during it.
+    /// The number of queued keys at which writers are throttled after the scan.
     static let outrunLimit = 1 << 11
+    /// The number at which they are throttled during the scan.
     static let scanOutrunLimit = 1 << 14
     /// The number of queued keys above which changes are sent even while the scan is running.
     static let sendDuringScanLimit = 1 << 13
@@ -20,6 +18,10 @@ struct HandOffBacklog {
     ///
     /// This happens when clients keep rewriting a few keys.
     private static let throttleDelay = Interval.seconds(1)
+    /// The time for which writers stay throttled after the backlog has become short.
+    ///
+    /// The arcs switch their owner in this time. Unthrottled writers would fill the backlog first.
+    private static let releaseDelay = Interval.milliseconds(500)
 
     /// Keys that clients have changed.
     var changed = ChangedKeys()
@@ -29,6 +31,8 @@ struct HandOffBacklog {
     private var changeBytes = 0
     /// The time at which everything except changed keys had been sent.
     private var changesSince: Instant?
+    /// The last time after the scan at which the backlog was too long to stop throttling.
+    private var lastLong = Instant.distantPast
     /// True while keys change faster than they are sent.
     ///
     /// The flag is set when the backlog is too long and cleared only when it is short again.
@@ -48,12 +52,10 @@ struct HandOffBacklog {
 
     /// Updates ``isFallingBehind`` from the length of the backlog.
     mutating func updateThrottling(isScanning: Bool) {
-        let (most, few) =
-            isScanning
-            ? (Self.scanOutrunLimit, Self.sendDuringScanLimit / 2)
-            : (Self.outrunLimit, Self.keyLimit / 2)
-        if changed.count > most { isFallingBehind = true }
-        if changed.count <= few && (isScanning || isShort) { isFallingBehind = false }
+        if changed.count > (isScanning ? Self.scanOutrunLimit : Self.outrunLimit) {
+            isFallingBehind = true
+        }
+        if isScanning, changed.count <= Self.sendDuringScanLimit / 2 { isFallingBehind = false }
     }
 
     /// Updates ``isFallingBehind`` after the scan, also taking elapsed time into account.
@@ -61,6 +63,8 @@ struct HandOffBacklog {
     /// Otherwise a few constantly rewritten keys could keep the hand-off from ever finishing.
     mutating func updateThrottling(at now: Instant) {
         updateThrottling(isScanning: false)
+        if changed.count > Self.keyLimit / 2 || !isShort { lastLong = now }
+        if now - lastLong >= Self.releaseDelay { isFallingBehind = false }
         guard large.isEmpty else { return }
         let since = changesSince ?? now
         changesSince = since

@@ -1,10 +1,12 @@
-// The one exit of a command that has run on a shard, whether it came in a buffer, as an upload, with
-// too large a value, or has waited for copies. The shard's lock is still held.
+// The one exit of a command that has run on a shard, whether it came in a buffer, as an upload,
+// with too large a value, or has waited for copies. The shard's lock is still held.
 //
-// `ClusterRouter.run` skips the exit if it has nothing to do, so a new step needs a condition there.
+// `ClusterRouter.run` skips the exit if it has nothing to do, so a new step needs a condition
+// there too.
 public import DataPlane
 internal import MemcacheProtocol
 internal import Primitives
+internal import Storage
 
 /// The way in which a command has used its key.
 enum KeyUse {
@@ -42,7 +44,11 @@ extension ClusterRouter {
         var needs = ReplyNeeds()
         if let gap = reply.gap.take() { needs.gaps = [gap] }
         if use != .miss, let change = shard.awaitedChange(of: hash) { needs.changes = [change] }
-        needs.isThrottled = use == .write && shard.isFallingBehind(key, hash)
+        if use == .write, shard.isFallingBehind(key, hash) {
+            // The hand-off sends the whole item again, however little the command has changed.
+            let item = shard.store.find(key, hash: hash, at: now.instant, notBefore: .lowest)
+            needs.throttledBytes = item.map { shard.store.valueCount(of: $0) } ?? 0
+        }
         return (needs, grant)
     }
 
@@ -60,13 +66,12 @@ extension ClusterRouter {
             let request = request(of: number)?.identifier
             fills.bind(grant, to: number, request: request, in: &shard, forwarder)
         }
-        if needs.isThrottled {
-            needs.isThrottled = false
-            slowDown(queue(of: &connection))
+        if let bytes = needs.throttledBytes.take() {
+            slowDown(queue(of: &connection), bytes: bytes)
         }
         guard !needs.isEmpty else { return nil }
         guard connection.isPeer else { return needs }
-        served?.needs.add(needs)
+        forwarder.waits.servedNeeds.add(needs)
         return nil
     }
 

@@ -47,9 +47,13 @@ extension ClusterRouter {
             let moment = Moment(turn, notBefore: bound, writtenSince: command.writtenSince)
             result.isRetrieval =
                 host.run(command, in: &shard, at: moment, reply: &output).isRetrieval
+            // A throttled reply must still reach another node before its request times out.
+            let mayThrottle =
+                turn.instant + (WaitReason.throttle.timeout ?? .zero) <= command.deadline
+            let use: KeyUse = mayThrottle && !result.isRetrieval ? .write : .read
             // The client's event loop holds the reply, and records the fill lease.
             (result.needs, result.grant) = conclude(
-                .write, of: command.key.span.bytes, hash, in: &shard, reply: &output)
+                use, of: command.key.span.bytes, hash, in: &shard, reply: &output)
             replyBytes += result.needs.gaps.reduce(output.count) { $0 + $1.place.count }
             result.reply = shard.takeFlat(&output)
             return result

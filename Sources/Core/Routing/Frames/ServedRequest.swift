@@ -29,8 +29,6 @@ public struct ServedRequest: Sendable {
     var refusal: ServeGate.Refusal?
     /// True if the request waits for an invalidation and is answered afterwards.
     var isDeferred = false
-    /// The needs of the commands that have run.
-    var needs = ReplyNeeds()
     /// The offset of the reply frame in the buffer's bytes.
     ///
     /// `composed` is the same position, but also counts earlier values that the buffer only
@@ -76,8 +74,8 @@ public struct ServedRequest: Sendable {
     ///   - epoch: The epoch of this node's routing table.
     ///   - now: This node's clock at the start of the event loop iteration.
     ///   - reply: Holds the frame.
-    /// - Returns: True if the buffer still has the commands' replies, and the discarded splices, whose
-    ///   pins the caller must release.
+    /// - Returns: True if the buffer still has the commands' replies; and the discarded splices,
+    ///   whose pins the caller must release.
     consuming func finish(
         _ text: UnsafeRawBufferPointer, epoch: UInt64, at now: Instant,
         into reply: inout ReplyBuffer

@@ -1,31 +1,43 @@
-// Slows down other nodes' clients while they change keys faster than a hand-off can send them.
+// Slows clients down while they change keys faster than a hand-off can send them.
 internal import Primitives
 
-/// The held replies that wait for their turn, in the order of their times.
+/// Gives the throttled writes of one event loop their turns, and keeps the replies that wait.
+///
+/// All clients share the turns, so that more clients do not write more bytes.
 struct WriteThrottle {
-    /// The interval between two replies.
+    /// The time that each byte of a changed item takes, which allows 40 MB a second.
+    private static let timePerByte = Interval(nanoseconds: 25)
+    /// The least interval between two held replies.
     ///
     /// They leave one at a time, because a client may have many requests in flight.
     private static let spacing = Interval.microseconds(80)
 
-    private var turns: ArraySlice<(ticket: HeldReplyTable.Ticket, time: Instant)> = []
+    /// The held replies, in the order of their turns.
+    private var held: ArraySlice<(ticket: HeldReplyTable.Ticket, turn: Instant)> = []
+    private var lastTurn = Instant.distantPast
 
-    /// The time of the next turn.
-    var nextDeadline: Instant { turns.first?.time ?? .distantFuture }
-    var tickets: [HeldReplyTable.Ticket] { turns.map(\.ticket) }
+    /// The turn of the next held reply.
+    var nextDeadline: Instant { held.first?.turn ?? .distantFuture }
+    var tickets: [HeldReplyTable.Ticket] { held.map(\.ticket) }
 
-    /// Makes a reply wait for at least as long as a local client would pause.
-    mutating func add(_ ticket: HeldReplyTable.Ticket, at now: Instant) {
+    /// Returns the time until which the writer of this many bytes waits.
+    mutating func nextTurn(bytes: Int, at now: Instant, spacing: Interval = .zero) -> Instant {
         let earliest = now + (WaitReason.handOff.timeout ?? .zero)
         let latest = now + (WaitReason.throttle.timeout ?? .zero)
-        let turn = (turns.last?.time ?? now) + Self.spacing
-        turns.append((ticket, min(latest, max(earliest, turn))))
+        let turn = max(lastTurn, now) + spacing + Self.timePerByte * Int64(bytes)
+        lastTurn = min(latest, max(earliest, turn))
+        return lastTurn
     }
 
-    /// Removes and returns the next reply if its turn has come.
+    /// Makes a held reply wait for its turn.
+    mutating func add(_ ticket: HeldReplyTable.Ticket, bytes: Int, at now: Instant) {
+        held.append((ticket, nextTurn(bytes: bytes, at: now, spacing: Self.spacing)))
+    }
+
+    /// Removes and returns the next held reply if its turn has come.
     mutating func takeDue(at now: Instant) -> HeldReplyTable.Ticket? {
         guard nextDeadline <= now else { return nil }
-        defer { if turns.isEmpty { turns = [] } }
-        return turns.removeFirst().ticket
+        defer { if held.isEmpty { held = [] } }
+        return held.removeFirst().ticket
     }
 }

@@ -24,7 +24,9 @@ extension ClusterRouter {
                 forwarder.pause(queue, for: .order)
             }
         }
-        if needs.isThrottled { forwarder.waits.throttle(ticket, at: now.instant) }
+        if let bytes = needs.throttledBytes {
+            forwarder.waits.throttle(ticket, bytes: bytes, at: now.instant)
+        }
         if !needs.changes.isEmpty {
             backups.expect(needs.changes, for: ticket, host, at: now.instant)
         }

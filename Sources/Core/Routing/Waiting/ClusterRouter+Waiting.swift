@@ -32,7 +32,7 @@ extension ClusterRouter {
 
     /// Ends the waits that have timed out, so that their commands do not wait again.
     mutating func endOverdueWaits() {
-        while let ticket = forwarder.waits.takeThrottled(at: now.instant) {
+        while let ticket = forwarder.waits.throttled.takeDue(at: now.instant) {
             end(.throttle, of: ticket)
         }
         for pause in forwarder.endOverdueWaits() {
@@ -47,11 +47,12 @@ extension ClusterRouter {
     /// For a forwarded command this holds the reply instead of pausing the link, which other
     /// clients share. The simulator calls this at random, because its clients never outrun a
     /// hand-off.
-    package mutating func slowDown(_ connection: ConnectionNumber) {
+    package mutating func slowDown(_ connection: ConnectionNumber, bytes: Int = 0) {
         guard replies.isPeer(connection) else {
-            return forwarder.pause(connection, for: .handOff, on: 0)
+            let turn = forwarder.waits.throttled.nextTurn(bytes: bytes, at: now.instant)
+            return forwarder.pause(connection, for: .handOff, on: 0, until: turn)
         }
-        served?.needs.isThrottled = true
+        forwarder.waits.servedNeeds.add(ReplyNeeds(throttledBytes: bytes))
     }
 
     /// Lowers the limits that pause connections, so that a simulation's few clients reach them.

@@ -7,15 +7,15 @@ public struct ReplyNeeds: Equatable, Sendable {
     var gaps: [ValueGap] = []
     /// The changes that the backup node must confirm.
     var changes: [AwaitedChange] = []
-    /// True if the reply must wait for its turn, because a hand-off cannot keep up with its client.
-    var isThrottled = false
+    /// The size of the changed items if a hand-off cannot keep up, which delays the reply.
+    var throttledBytes: Int?
 
     /// The reasons for which the reply waits.
     var reasons: WaitReasons {
         var reasons = WaitReasons()
         reasons[.flash] = !gaps.isEmpty
         reasons[.backup] = !changes.isEmpty
-        reasons[.throttle] = isThrottled
+        reasons[.throttle] = throttledBytes != nil
         return reasons
     }
 
@@ -25,6 +25,6 @@ public struct ReplyNeeds: Equatable, Sendable {
     mutating func add(_ other: ReplyNeeds) {
         gaps += other.gaps
         changes += other.changes
-        isThrottled = isThrottled || other.isThrottled
+        if let bytes = other.throttledBytes { throttledBytes = (throttledBytes ?? 0) + bytes }
     }
 }

@@ -65,6 +65,7 @@ public enum WaitReason: UInt8, CaseIterable, Sendable {
         case .table: .milliseconds(300)
         // If the cluster cannot complete a flush in this time, the node resumes normal service.
         case .flush: .seconds(1)
+        // This is the least; `WriteThrottle` makes it longer for large values.
         case .handOff: .milliseconds(5)
         // The command is then placed again; `ReturnWait` or `ExpectedBackups` limits the wait.
         case .arcs: .milliseconds(10)

@@ -16,7 +16,11 @@ struct Waits {
     fileprivate(set) var paused: [Pause] = []
     var parked = ParkedCommands()
     var replies = HeldReplyTable()
-    private(set) var throttled = WriteThrottle()
+    /// The needs that the commands of the ``ServedRequest`` have had so far.
+    ///
+    /// Inside that type, the arrays would add 2 % to the instructions of every forwarded request.
+    var servedNeeds = ReplyNeeds()
+    var throttled = WriteThrottle()
     /// A time at or before the earliest deadline.
     fileprivate(set) var nextEnd = Instant.distantFuture
 
@@ -26,15 +30,11 @@ struct Waits {
     }
 
     /// Makes a held reply wait for its turn.
-    mutating func throttle(_ ticket: HeldReplyTable.Ticket, at now: Instant) {
-        throttled.add(ticket, at: now)
+    mutating func throttle(_ ticket: HeldReplyTable.Ticket, bytes: Int, at now: Instant) {
+        throttled.add(ticket, bytes: bytes, at: now)
         nextEnd = min(nextEnd, throttled.nextDeadline)
     }
 
-    /// Removes and returns the next throttled reply whose turn has come.
-    mutating func takeThrottled(at now: Instant) -> HeldReplyTable.Ticket? {
-        throttled.takeDue(at: now)
-    }
 }
 
 extension ReplyQueue {
@@ -62,14 +62,18 @@ extension Forwarder {
         queue.pointee.pause(for: reason, &effects)
     }
 
-    /// Pauses a connection until ``unpause(_:where:)`` names its subject, or the reason times out.
-    mutating func pause(_ connection: ConnectionNumber, for reason: WaitReason, on subject: UInt64)
-    {
+    /// Pauses a connection until ``unpause(_:where:)`` names its subject, or the wait times out.
+    ///
+    /// `end` replaces the reason's own timeout.
+    mutating func pause(
+        _ connection: ConnectionNumber, for reason: WaitReason, on subject: UInt64,
+        until end: Instant? = nil
+    ) {
         guard let queue = replies.connections.find(connection), !queue.pointee.pauses[reason] else {
             return
         }
         pause(queue, for: reason)
-        let end = reason.timeout.map { now + $0 } ?? .distantFuture
+        let end = end ?? reason.timeout.map { now + $0 } ?? .distantFuture
         waits.paused.append(
             Waits.Pause(connection: connection, reason: reason, subject: subject, end: end))
         waits.nextEnd = min(waits.nextEnd, end)
