@@ -13,6 +13,8 @@ from blackbox.cluster import Cluster
 
 HELLO, WELCOME, REFUSED, REQUEST, REPLY, NOT_EXECUTED, CHALLENGE, PROOF = range(1, 9)
 VERSION = 4
+# A caller that offers this as its newest version speaks whichever the node chooses.
+ANY_VERSION = 0xFFFF
 EXPIRED = b"\x02"
 # Far in the future of a node that has just started, in nanoseconds.
 LATE = 1 << 60
@@ -27,7 +29,7 @@ class Peer:
         identity = int(node.verb("members")["cluster"], 16)
         nonce = os.urandom(16)
         greeting = b"KILNPEER" + struct.pack("<QQB", identity, 1, 1) + nonce + b"stranger"
-        self.send(HELLO, greeting, number=14)
+        self.send(HELLO, greeting, number=ANY_VERSION)
         kind, _, _, challenge = self.receive()
         assert kind == CHALLENGE
         proof = hmac.digest(b"", b"kiln caller 1 " + greeting + challenge[:16], hashlib.sha256)

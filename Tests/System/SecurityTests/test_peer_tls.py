@@ -25,6 +25,8 @@ from test_key_rotation import write
 Identity = tuple[Path, Path]
 ALL_PACKETS = 0x0003
 HELLO, WELCOME, REFUSED, CHALLENGE, PROOF = 1, 2, 3, 7, 8
+# A caller that offers this as its newest version speaks whichever the node chooses.
+ANY_VERSION = 0xFFFF
 
 
 def peer_flags(identity: Identity, authority: Authority, *more: str) -> list[str]:
@@ -222,7 +224,7 @@ def greet(node: Node, context: ssl.SSLContext | None, name: str, secret: bytes =
     raw = socket.create_connection(("127.0.0.1", node.peer_port), 10)
     with context.wrap_socket(raw) if context else raw as link:
         greeting = b"KILNPEER" + struct.pack("<QQB", identity, 1, 1) + os.urandom(16) + name.encode()
-        link.sendall(struct.pack("<IBBHQQQ", len(greeting), HELLO, 0, 4, 14, 0, 0) + greeting)
+        link.sendall(struct.pack("<IBBHQQQ", len(greeting), HELLO, 0, 4, ANY_VERSION, 0, 0) + greeting)
         kind, text = receive(link)
         if kind != CHALLENGE:
             return kind, text
