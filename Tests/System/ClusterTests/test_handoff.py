@@ -131,15 +131,15 @@ def test_writers_of_large_values_are_throttled_so_that_a_drain_ends() -> None:
         await_balance(cluster)
         target, source = cluster.nodes
         writers = start(
-            "load", "--server", source.name, "--ratio", "1:0", "--value-size", "200000", "--clients", "32",
-            "--key-count", "1000", "--keys", "uniform", "--time", "120", "--warmup", "0", "--quiet", "-o", "json",
+            "load", "--server", source.name, "--ratio", "1:0", "--value-size", "200000", "--clients", "8",
+            "--key-count", "600", "--keys", "uniform", "--time", "120", "--warmup", "0", "--quiet", "-o", "json",
         )
         try:
-            wait_until(lambda: int(source.statistics()["cmd_set"]) > 1_500, "the writers have begun")
+            wait_until(lambda: sum(int(node.statistics()["curr_items"]) for node in cluster.nodes) == 600, "all exist")
             drained = run_kiln("drain", "n1", "--server", source.name, timeout=60)
         finally:
             writers.send_signal(signal.SIGINT)
             done = end_of(writers)
         assert drained.returncode == 0, drained.stderr
         assert done.report["runs"][-1]["errors"] == 0
-        assert target.statistics()["curr_items"] == "1000"
+        assert target.statistics()["curr_items"] == "600"

@@ -42,6 +42,15 @@ import Testing
         #expect(paused == [100, 99, 90, 61, 0], "none waits for more than 400 ms")
     }
 
+    @Test func theRateFallsWhileTheThrottleIsNeededAndReturnsAfterABreak() {
+        var throttle = WriteThrottle()
+        let waits = (Array(0...13) + [20]).map { (second: Int64) in
+            let now = Instant(nanoseconds: 0) + .seconds(second)
+            return (throttle.nextTurn(bytes: 400_000, at: now) - now).nanoseconds / 1_000_000
+        }
+        #expect(waits == [10, 10, 20, 20, 40, 40, 80, 80, 160, 160, 320, 320, 320, 320, 10])
+    }
+
     @Test func aReplyDoesNotEndThePause() {
         let client = bench.connect()
         bench.router.slowDown(client)
