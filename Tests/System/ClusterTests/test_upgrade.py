@@ -16,6 +16,7 @@ from bench import end_of, start, wait_for_reads
 from blackbox.cluster import Cluster, Node, run_kiln
 from blackbox.timing import Timing
 from blackbox.waiting import wait_until
+from test_backups import protect
 from test_discovery import listing
 
 KEYS = [f"kept-{number}" for number in range(2_000)]
@@ -40,9 +41,12 @@ def use_previous_release(monkeypatch: pytest.MonkeyPatch) -> None:
         monkeypatch.setenv("UNSAFE_FOR_TESTS_ONLY_KILN", "former-protocol")
 
 
-def test_an_upgrade_node_by_node_under_load_loses_nothing(monkeypatch: pytest.MonkeyPatch, timing: Timing) -> None:
+@pytest.mark.parametrize("flags", [(), ("--backup", "kept-*", "--backup", "key:*")], ids=["plain", "backups"])
+def test_an_upgrade_node_by_node_under_load_loses_nothing(
+    monkeypatch: pytest.MonkeyPatch, timing: Timing, flags: tuple[str, ...]
+) -> None:
     use_previous_release(monkeypatch)
-    with Cluster([1, 1, 1]) as cluster:
+    with Cluster([1, 1, 1], *flags) as cluster:
         with cluster.nodes[0].connect() as connection:
             for key in KEYS:
                 assert connection.ask_line(f"set {key} 0 0 5\r\nvalue\r\n".encode()) == b"STORED"
@@ -56,8 +60,15 @@ def test_an_upgrade_node_by_node_under_load_loses_nothing(monkeypatch: pytest.Mo
             )
             try:
                 wait_for_reads(cluster.nodes[other], 5_000)
-                drained = run_kiln("drain", f"n{number}", "--server", cluster.nodes[number].name)
-                assert drained.returncode == 0, drained.stderr
+                if flags:
+                    protect(cluster.nodes[other])
+                if flags and number == 1:
+                    # Its keys survive only as backups, in a cluster that has both releases.
+                    cluster.nodes[number].kill()
+                    cluster.await_ring(2)
+                else:
+                    drained = run_kiln("drain", f"n{number}", "--server", cluster.nodes[number].name)
+                    assert drained.returncode == 0, drained.stderr
                 cluster.restart(number)
                 cluster.await_ring(3)
                 wait_for_reads(cluster.nodes[other], 5_000)
