@@ -69,7 +69,10 @@ public enum CacheNodeMain {
         }
         Fallback.dropIndexes()
         var flash: FlashThreads?
-        if let flashFile, let memory { flash = try FlashThreads(flashFile, for: memory, logger) }
+        if let flashFile, let memory {
+            flash = try FlashThreads(
+                flashFile, for: memory, itemSizeLimit: configuration.itemSizeLimitBytes, logger)
+        }
         let shards = try ShardTable(
             configuration, in: memory, canRestart: true, flash: flash,
             inheriting: inheritance?.record)

@@ -2,11 +2,15 @@
 public struct FlashSettings: Equatable, Sendable {
     /// The allowed sizes of the file, 16 MiB through 1 PiB.
     public static let sizeRange = (16 << 20)...(1 << 50)
+    /// The allowed lower limits on a value's size; a smaller value would free almost no memory.
+    public static let minSizeRange = 32...(8 << 20)
 
     /// The file's path.
     public let path: String
     /// The file's size.
     public let bytes: Int
+    /// The size of the smallest value that goes to the file.
+    public var minValueBytes = 512
     /// False if the node runs without flash when it cannot use the file, as for `-o ext_path`.
     public var isRequired = true
 

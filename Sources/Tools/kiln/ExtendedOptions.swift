@@ -8,6 +8,7 @@ struct ExtendedOptions: ExplainedArgument, Equatable {
     private(set) var idleTimeoutSeconds: Int?
     private(set) var tracksSizes = false
     private(set) var flashFiles: [FlashSettings] = []
+    private(set) var flashMinBytes: Int?
     private(set) var tls = ExtendedTLSOptions()
     private(set) var ignored: [String] = []
 
@@ -32,6 +33,14 @@ struct ExtendedOptions: ExplainedArgument, Equatable {
                 } else {
                     ignored.append("\(option) (\(FlashSettings.rule))")
                 }
+            case "ext_item_size":
+                // memcached takes any size, so none may keep the node from starting.
+                let range = FlashSettings.minSizeRange
+                if let bytes = value.flatMap({ Int($0) }) {
+                    flashMinBytes = min(max(bytes, range.lowerBound), range.upperBound)
+                } else {
+                    ignored.append("\(option) (it must be a number of bytes)")
+                }
             // Reject unknown ssl_* options: a typo could silently turn off certificate
             // verification.
             case _ where name.hasPrefix("ssl_") && !Self.known.contains(name):
@@ -55,7 +64,7 @@ struct ExtendedOptions: ExplainedArgument, Equatable {
     }
 
     private static let honoured =
-        ["idle_timeout", "track_sizes", "ext_path"] + ExtendedTLSOptions.names
+        ["idle_timeout", "track_sizes", "ext_path", "ext_item_size"] + ExtendedTLSOptions.names
     /// The `-o` options that memcached knows but Kiln ignores, most of which tune slabs, the hash
     /// table or LRU queues.
     private static let known = [

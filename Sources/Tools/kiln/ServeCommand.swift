@@ -44,6 +44,9 @@ struct ServeCommand: ParsableCommand {
         if node.cluster == nil && node.unixSocketPath != nil { node.listen = [] }
         process.apply(to: &node)
         ignored.apply(to: &node)
+        // Either of Kiln's flash options goes with either of memcached's.
+        let minimum = survival.flashMinSize ?? ignored.extended.compactMap(\.flashMinBytes).last
+        if let minimum { node.flash?.minValueBytes = minimum }
         return node
     }
 
@@ -376,7 +379,8 @@ struct IgnoredOptions: ParsableArguments {
         name: [.customShort("o"), .customLong("extended")],
         help: ArgumentHelp(
             "Extended options. Kiln applies idle_timeout=SECONDS, track_sizes, ext_path as"
-                + " --flash and, with -Z, ssl_*; it ignores the others.",
+                + " --flash, ext_item_size as --flash-min-size and, with -Z, ssl_*; it ignores the"
+                + " others.",
             valueName: "list"))
     var extended: [ExtendedOptions] = []
 

@@ -45,14 +45,26 @@ struct SurvivalOptions: ParsableArguments {
 
     @Option(
         help: ArgumentHelp(
-            "Write evicted values of 512 bytes to 1 MiB to this file on an SSD, and serve them"
+            "Write evicted values of up to 8 MiB to this file on an SSD, and serve them"
                 + " from there. The size ends in m, g or t: /var/lib/kiln/flash:500g.",
             valueName: "path:size"))
     var flash: FlashSettings?
 
+    @Option(
+        help: ArgumentHelp(
+            "Size of the smallest value that goes to flash, in bytes. (default: 512)",
+            valueName: "bytes"))
+    var flashMinSize: Int?
+
     func validate() throws {
         if let path = flash?.path, [memoryFile, saveTo].contains(path) {
             throw ValidationError("--flash needs a file of its own, but \(path) is given twice")
+        }
+        if let flashMinSize, case let range = FlashSettings.minSizeRange,
+            !range.contains(flashMinSize)
+        {
+            throw ValidationError(
+                "--flash-min-size must be from \(range.lowerBound) through \(range.upperBound)")
         }
         guard backups.count <= BackupList.limit else {
             throw ValidationError(

@@ -157,6 +157,18 @@ import Testing
                 "-o ext_path=/c (a node has one flash file)",
             ]
         },
+        Case("--flash /a:1g -o ext_item_size=0") {
+            $0.flash = FlashSettings(argument: "/a:1g")
+            $0.flash?.minValueBytes = 32
+        },
+        Case("--flash-min-size 100 -o ext_item_size=200 -o ext_path=/a:1g") {
+            $0.flash = FlashSettings(argument: "/a:1g")
+            $0.flash?.isRequired = false
+            $0.flash?.minValueBytes = 100
+        },
+        Case("-o ext_item_size=1k") {
+            $0.ignoredOptions = ["-o ext_item_size=1k (it must be a number of bytes)"]
+        },
         Case("--disable-watch") { $0.enabled.watch = false },
         Case("-P /tmp/pid -u nobody") {
             $0.pidFile = "/tmp/pid"

@@ -4,6 +4,7 @@ import Synchronization
 
 /// A flash file in memory, whose reads end when the test says so.
 final class BenchFlash: FlashDevice {
+    let valueBytes = 512...FlashPlace.largestBytes
     private let state = Mutex((bytes: [UInt8](), reads: [FlashRead]()))
 
     var log: FlashLog {

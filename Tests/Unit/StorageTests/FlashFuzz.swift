@@ -8,6 +8,7 @@ final class TestFlash: FlashDevice, @unchecked Sendable {
     private(set) var log: FlashLog
     var file: [UInt8]
     var isStalled = false
+    var valueBytes = 512...FlashPlace.largestBytes
     let stallLimit = Duration.seconds(30)
     var reads: [FlashRead] = []
     private(set) var writtenBytes = 0
@@ -46,10 +47,11 @@ final class FlashBed {
     let now = Instant(nanoseconds: 0)
     private var counter: UInt64 = 0
 
-    init(memoryBytes: Int = 1 << 20, flashBytes: Int) {
+    init(memoryBytes: Int = 1 << 20, flashBytes: Int, itemBytes: Int = 1 << 16) {
         pool = TestPool(limitBytes: memoryBytes, geometry: SegmentGeometry(segmentBytes: 32 << 10))
         flash = TestFlash(capacity: flashBytes)
-        store = pool.makeStore(itemSizeLimit: 1 << 16, indexBytes: 1 << 20, overflowBytes: 1 << 20)
+        store = pool.makeStore(
+            itemSizeLimit: itemBytes, indexBytes: 1 << 20, overflowBytes: 1 << 20)
         store.flashDevice = flash
     }
 

@@ -48,6 +48,27 @@ struct FlashTests {
         #expect(evictions > 0 && bed.flash.writtenBytes == 0)
     }
 
+    @Test("the device's limits decide which values are written", arguments: [199, 200, 900, 901])
+    func keepsTheLimits(bytes: Int) {
+        let bed = FlashBed(flashBytes: 16 << 20)
+        bed.flash.valueBytes = 200...900
+        for key in 0..<6_000 { bed.set(key, Array(repeating: 120, count: bytes)) }
+        #expect((bed.item(0)?.isOnFlash == true) == (200...900).contains(bytes))
+    }
+
+    @Test(arguments: [2 << 20 - 1, 2 << 20, 5_000_001, 8 << 20])
+    func aLargeValueKeepsItsLengthAndPosition(bytes: Int) {
+        let bed = FlashBed(memoryBytes: 24 << 20, flashBytes: 9 << 20, itemBytes: 9 << 20)
+        let large = [UInt8](repeating: 120, count: bytes)
+        #expect(bed.set(0, value(0)) && bed.demote(0) && bed.set(1, large) && bed.demote(1))
+        let place = bed.item(1)?.flashValue?.place
+        #expect(place?.count == bytes && place?.position == UInt64(value(0).count))
+        #expect(bed.load(1))
+        bed.finishRead()
+        let isWhole = bed.value(1) == large
+        #expect(isWhole && bed.item(1)?.isLoaded == true)
+    }
+
     @Test func referencesThatTheLogHasPassedAreRemoved() {
         let bed = FlashBed(flashBytes: 1 << 20)
         for key in 0..<8_000 { bed.set(key, value(key)) }

@@ -7,6 +7,8 @@ public import Primitives
 public protocol FlashDevice: AnyObject, Sendable {
     /// The log's current positions.
     var log: FlashLog { get }
+    /// The sizes of the values that eviction writes; at most ``FlashPlace/largestBytes``.
+    var valueBytes: ClosedRange<Int> { get }
     /// True while a read has taken longer than ``FlashRead/timeout``.
     var isStalled: Bool { get }
     /// The time for which a scan waits for the stalled device before it drops the values.

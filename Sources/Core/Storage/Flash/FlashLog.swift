@@ -6,8 +6,8 @@ internal import Primitives
 /// The log holds nothing but values. The checksum is kept here, so whatever else the device returns
 /// is recognized: a write that never arrived, damage, or a later value.
 public struct FlashPlace: Equatable, Sendable {
-    /// The sizes of the values that eviction writes to flash.
-    public static let valueBytes = 512...(1 << 20)
+    /// The size of the largest value that eviction writes to flash.
+    public static let largestBytes = 8 << 20
     static let checksumBits: UInt64 = 42
 
     /// The number of bytes that the log had taken before this value.

@@ -1,7 +1,11 @@
 // Items with a place on flash. Their last optional field has 16 bytes:
 //
-//   0  UInt64  position
-//   8  UInt64  length (21 bits), 1 if the value is in memory too (1 bit), checksum (42 bits)
+//   0  UInt64  position (61 bits), high bits of the length (3 bits)
+//   8  UInt64  low bits of the length (21 bits), 1 if the value is in memory too (1 bit),
+//              checksum (42 bits)
+//
+// Release 0.3.0 reads all of the first word as the position, so it treats a value of 2 MiB or more
+// as lost.
 //
 // An item whose value is only on flash is a *reference*. In place of the value it has nothing, or
 // what clients have added since: the number of prepended bytes (UInt32), those bytes, and then the
@@ -23,6 +27,8 @@ public struct FlashValue {
 
 extension ItemLayout {
     static let placeBytes = 16
+    private static let positionBits: UInt64 = 61
+    private static let lowCountBits: UInt64 = 21
     private static let residentBit: UInt64 = 1 << 21
 
     private var placeWord: UInt64 { (keyStart - 8).loadUnaligned(as: UInt64.self) }
@@ -35,9 +41,11 @@ extension ItemLayout {
     /// The place to which the value was written, if any.
     var place: FlashPlace? {
         guard options.contains(.place) else { return nil }
+        let first = (keyStart - Self.placeBytes).loadUnaligned(as: UInt64.self)
+        let highCount = (first >> Self.positionBits) << Self.lowCountBits
         return FlashPlace(
-            position: (keyStart - Self.placeBytes).loadUnaligned(as: UInt64.self),
-            count: Int(placeWord & (Self.residentBit - 1)),
+            position: first & (1 << Self.positionBits - 1),
+            count: Int(highCount | placeWord & (Self.residentBit - 1)),
             checksum: placeWord >> (64 - FlashPlace.checksumBits))
     }
 
@@ -68,8 +76,10 @@ extension ItemLayout {
     }
 
     func write(_ place: FlashPlace, isResident: Bool) {
-        let word = UInt64(place.count) | place.checksum << (64 - FlashPlace.checksumBits)
-        (keyStart - Self.placeBytes).storeBytes(of: place.position, as: UInt64.self)
+        let count = UInt64(place.count)
+        let first = place.position | (count >> Self.lowCountBits) << Self.positionBits
+        let word = count & (Self.residentBit - 1) | place.checksum << (64 - FlashPlace.checksumBits)
+        (keyStart - Self.placeBytes).storeBytes(of: first, as: UInt64.self)
         (keyStart - 8).storeBytes(of: word | (isResident ? Self.residentBit : 0), as: UInt64.self)
     }
 

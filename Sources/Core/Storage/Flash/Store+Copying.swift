@@ -42,8 +42,8 @@ extension Store {
             let item = find(key, hash: hash, at: now, notBefore: .lowest), item.isLoaded,
             let place = item.layout.place
         else { return }
-        let (wasRead, least) = (Index.frequency(item.word) > 0, FlashPlace.valueBytes.lowerBound)
-        demote(key, hash: hash, to: wasRead ? nil : place, least: least, at: now)
+        let wasRead = Index.frequency(item.word) > 0
+        demote(key, hash: hash, to: wasRead ? nil : place, at: now)
         if keepsCount, wasRead, log.isRecent(place),
             let reference = find(key, hash: hash, at: now, notBefore: .lowest)
         {
@@ -74,7 +74,7 @@ extension Store {
         let item = try put(key, hash: hash, value: value, attributes: attributes, at: now)
         if wasRead { noteRead(item, at: now) }
         guard isCold else { return }
-        demote(key, hash: hash, to: place, least: FlashPlace.valueBytes.lowerBound, at: now)
+        demote(key, hash: hash, to: place, at: now)
     }
 }
 

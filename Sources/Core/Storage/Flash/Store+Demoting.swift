@@ -56,17 +56,17 @@ extension Store {
     /// Replaces an item by a reference, unless its value cannot go to flash.
     ///
     /// The caller must then mark the item as dead. `known` is a place that has the value already.
-    mutating func demote(
-        _ item: WalkedItem, to known: FlashPlace? = nil,
-        least: Int = FlashPlace.valueBytes.lowerBound
-    ) -> Bool {
+    /// `least` replaces the device's lower limit on the value's size.
+    mutating func demote(_ item: WalkedItem, to known: FlashPlace? = nil, least: Int? = nil) -> Bool
+    {
         guard let device = flash.device else { return false }
         let old = item.layout
         let value = UnsafeRawBufferPointer(start: old.valueStart, count: old.valueCount)
+        let sizes = device.valueBytes
         let isSuitable =
             old.isReference
             ? old.bytes <= Self.referenceLimit
-            : (least...FlashPlace.valueBytes.upperBound).contains(value.count)
+            : ((least ?? sizes.lowerBound)...sizes.upperBound).contains(value.count)
                 && !Self.mayBeCounter(value)
         guard isSuitable else { return false }
         var shape = ItemShape(
@@ -119,7 +119,7 @@ extension Store {
 
     @discardableResult
     mutating func demote(
-        _ key: RawSpan, hash: KeyHash, to known: FlashPlace?, least: Int, at now: Instant
+        _ key: RawSpan, hash: KeyHash, to known: FlashPlace?, least: Int? = nil, at now: Instant
     ) -> Bool {
         keepFlashSpares(at: now)
         guard let item = find(key, hash: hash, at: now, notBefore: .lowest), !item.isOnFlash else {

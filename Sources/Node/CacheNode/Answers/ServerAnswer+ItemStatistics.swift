@@ -100,7 +100,7 @@ extension ServerAnswer {
         text.appendStatistic("domain_socket", text: settings.unixSocketPath ?? "NULL")
         text.appendStatistic("memory_file", text: settings.memoryFile ?? "(null)")
         if shared.shards.flash != nil, let flash = settings.flash {
-            text.appendStatistic("ext_item_size", FlashPlace.valueBytes.lowerBound)
+            text.appendStatistic("ext_item_size", flash.minValueBytes)
             text.appendStatistic("kiln_flash", text: flash.path)
         }
         text.appendStatistic("kiln_save_to", text: settings.saveFile ?? "NULL")

@@ -6,7 +6,6 @@ internal import Storage
 /// `@unchecked Sendable`: its owner guards it with a lock. Only the writer reads bytes without
 /// that lock, and nothing changes those until it reports them as written.
 struct FlashBuffer: @unchecked Sendable {
-    static let byteCount = 8 << 20
     /// The size of a write, unless the buffer is being emptied.
     static let pieceBytes = 1 << 20
 
@@ -15,9 +14,15 @@ struct FlashBuffer: @unchecked Sendable {
     var written: UInt64
     /// The first position that this buffer has held.
     private let start: UInt64
-    private let bytes = FlashFile.allocateBlocks(bytes: byteCount)
+    /// The size of the largest value, rounded up to whole pieces.
+    private let largestBytes: Int
+    private let bytes: UnsafeMutableRawBufferPointer
 
-    init(_ log: FlashLog) {
+    /// Creates a buffer with room for four pieces, and for four of the largest values.
+    init(_ log: FlashLog, largestBytes: Int) {
+        let pieces = (largestBytes + Self.pieceBytes - 1) / Self.pieceBytes
+        self.largestBytes = pieces * Self.pieceBytes
+        bytes = FlashFile.allocateBlocks(bytes: 4 * (Self.pieceBytes + self.largestBytes))
         self.log = log
         self.log.closeBlock(of: FlashFile.blockBytes)
         (written, start) = (self.log.head, self.log.head)
@@ -28,8 +33,9 @@ struct FlashBuffer: @unchecked Sendable {
 
     /// Adds a value and returns its position; nil if the buffer is full.
     mutating func append(_ value: UnsafeRawBufferPointer) -> UInt64? {
+        precondition(value.count <= largestBytes, "the value is too large for the write buffer")
         // Leave room, so that a value which is only partly written is still whole in the buffer.
-        let limit = written + UInt64(Self.byteCount - FlashPlace.valueBytes.upperBound)
+        let limit = written + UInt64(bytes.count - largestBytes)
         guard let position = log.reserve(value.count, limit: limit) else { return nil }
         let (first, rest) = parts(at: position, count: value.count)
         first.copyMemory(from: UnsafeRawBufferPointer(rebasing: value[..<first.count]))
@@ -39,7 +45,7 @@ struct FlashBuffer: @unchecked Sendable {
 
     /// Copies a value to the start of `target`, or returns false if only the file has it.
     func copy(_ place: FlashPlace, to target: UnsafeMutableRawBufferPointer) -> Bool {
-        guard place.position >= start, place.position + UInt64(Self.byteCount) >= log.head else {
+        guard place.position >= start, place.position + UInt64(bytes.count) >= log.head else {
             return false
         }
         let (first, rest) = parts(at: place.position, count: place.count)
@@ -70,7 +76,7 @@ struct FlashBuffer: @unchecked Sendable {
     private func parts(at position: UInt64, count: Int)
         -> (first: UnsafeMutableRawBufferPointer, rest: UnsafeMutableRawBufferPointer)
     {
-        let first = bytes[Int(position % UInt64(Self.byteCount))...].prefix(count)
+        let first = bytes[Int(position % UInt64(bytes.count))...].prefix(count)
         return (.init(rebasing: first), .init(rebasing: bytes[..<(count - first.count)]))
     }
 }

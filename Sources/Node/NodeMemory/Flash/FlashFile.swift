@@ -18,6 +18,8 @@ package struct FlashFile: Sendable {
     private static let lockTries = 200
 
     package let path: String
+    /// The size of the smallest value that goes to the file.
+    let minValueBytes: Int
     let descriptor: Int32
     /// The size of the log.
     let capacity: UInt64
@@ -70,6 +72,7 @@ package struct FlashFile: Sendable {
             throw error
         }
         (path, self.descriptor) = (settings.path, descriptor)
+        minValueBytes = settings.minValueBytes
         capacity = UInt64(settings.bytes - Self.blockBytes)
         if kiln_bypass_page_cache(descriptor) != 0 {
             logger.warning("\(path) has no direct I/O, so its values also fill the page cache")

@@ -43,14 +43,25 @@ package final class FlashThreads: FlashDevice {
     private let closed = Atomic<UInt64>(0)
     /// True if the previous process had values in another file.
     package let hasLostValues: Bool
+    package let valueBytes: ClosedRange<Int>
 
     /// Continues the log that the references in `memory` belong to, or begins one.
-    package init(_ file: FlashFile, for memory: MemoryFile, _ logger: Logger) throws(NodeError) {
+    ///
+    /// The log takes values up to the largest that an item can have.
+    package init(_ file: FlashFile, for memory: MemoryFile, itemSizeLimit: Int, _ logger: Logger)
+        throws(NodeError)
+    {
+        let largest = min(max(file.minValueBytes, itemSizeLimit), FlashPlace.largestBytes)
+        if itemSizeLimit > largest {
+            logger.warning(
+                "values over \(largest >> 20) MiB do not go to flash, although -I allows them")
+        }
+        valueBytes = file.minValueBytes...largest
         (self.file, self.memory, self.logger) = (file, memory, logger)
         hasLostValues = memory.header.hasFlashLog && file.continuedLog(of: memory.header) == nil
         writer = try Wakeup(isPolled: true)
         reader = try Wakeup(isPolled: false)
-        buffer = Mutex(FlashBuffer(file.log(for: memory.header, logger)))
+        buffer = Mutex(FlashBuffer(file.log(for: memory.header, logger), largestBytes: largest))
     }
 
     /// Starts the threads, which run until the process ends.

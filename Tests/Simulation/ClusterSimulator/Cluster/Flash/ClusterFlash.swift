@@ -7,6 +7,7 @@ import Storage
 ///
 /// `@unchecked Sendable`: a simulation runs on one thread.
 final class ClusterFlash: FlashDevice, @unchecked Sendable {
+    let valueBytes = 512...FlashPlace.largestBytes
     private(set) var log: FlashLog
     var bytes: [UInt8]
     var isStalled = false
