@@ -69,6 +69,20 @@ struct FlashTests {
         #expect(isWhole && bed.item(1)?.isLoaded == true)
     }
 
+    @Test func aWriteIsRefusedRatherThanDisplacingReferencesWhileValuesArePinned() throws {
+        let (bed, keys) = (FlashBed(flashBytes: 16 << 20), 0..<2_000)
+        for key in keys { #expect(bed.set(key, value(key)) && bed.demote(key)) }
+        var pins: [PinnedValue] = []
+        for key in 5_000..<5_040 where bed.set(key, value(key, bytes: 60_000)) {
+            pins.append(bed.store.pin(try #require(bed.item(key))))
+        }
+        #expect((8..<20).contains(pins.count), "memory is full of pinned values")
+        #expect(keys.allSatisfy { bed.value($0) == value($0) })
+        for pin in pins { bed.store.unpin(pin.token) }
+        #expect(bed.set(6_000, value(0, bytes: 60_000)))
+        bed.store.checkInvariants(pool: bed.pool)
+    }
+
     @Test func referencesThatTheLogHasPassedAreRemoved() {
         let bed = FlashBed(flashBytes: 1 << 20)
         for key in 0..<8_000 { bed.set(key, value(key)) }

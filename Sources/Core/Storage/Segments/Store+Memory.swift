@@ -242,7 +242,7 @@ extension Store {
             let isPaid = before - counts.slots >= count
             if let slot = request(count, isPaid ? .inExchange : .withinLimit) { return slot }
             // The remaining values are pinned, which is no reason to lose those on flash.
-            if flash.isPromoting { return nil }
+            if flash.isPromoting || flash.references > 0 && hasPinnedValues { return nil }
             if spareSlots.count <= flash.spares && evictReferences(at: now) { continue }
             // Without eviction the last spare must stay, or compaction could never run again.
             guard spareSlots.count > (configuration.evicts ? 0 : 1),
@@ -251,6 +251,16 @@ extension Store {
             if isSegment { return spare }
             give(spare, count: configuration.geometry.segmentSlots)
         }
+    }
+
+    /// True if a segment that eviction would take next has a value that is being sent or received.
+    private var hasPinnedValues: Bool {
+        var isPinned = false
+        queues.forEachHead { slot in
+            let known = info(slot).pointee
+            if known.pins > 0 && !known.holdsReferences { isPinned = true }
+        }
+        return isPinned
     }
 
     /// Returns `slot`, after freeing memory for other shards if this one has more than its share.
