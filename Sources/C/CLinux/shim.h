@@ -5,6 +5,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <linux/aio_abi.h>
+#include <linux/ioctl.h>
 #include <malloc.h>
 #include <netinet/in.h>
 #include <netinet/tcp.h>
@@ -165,6 +166,24 @@ static inline int kiln_allocate(int descriptor, long offset, long count) {
 static inline int kiln_bypass_page_cache(int descriptor) {
     fcntl(descriptor, F_SETFL, 0);
     return fcntl(descriptor, F_SETFL, __O_DIRECT) == 0 ? 0 : errno;
+}
+
+/// Takes (F_WRLCK) or releases (F_UNLCK) a record lock on a whole file without waiting; returns 0 or an errno.
+/// The lock belongs to the open file (F_OFD_SETLK), so closing another descriptor of that file does not release it.
+static inline int kiln_lock_records(int descriptor, int type) {
+    struct flock lock = {.l_type = (short)type, .l_whence = SEEK_SET};
+    return fcntl(descriptor, 37, &lock) == 0 ? 0 : errno;
+}
+
+/// Makes btrfs overwrite an empty file in place (FS_NOCOW_FL); returns 0 or an errno, and 0 on other file systems.
+static inline int kiln_overwrite_in_place(int descriptor) {
+    struct statfs system;
+    if (fstatfs(descriptor, &system) != 0 || (uint32_t)system.f_type != 0x9123683E) return 0;
+    int flags = 0;
+    // Including <sys/ioctl.h> would make Swift look for `winsize` in this module instead of Glibc.
+    if (syscall(SYS_ioctl, descriptor, _IOR('f', 1, long), &flags) != 0) return errno;
+    flags |= 0x00800000;
+    return syscall(SYS_ioctl, descriptor, _IOW('f', 2, long), &flags) == 0 ? 0 : errno;
 }
 
 /// Creates a context for `count` asynchronous reads (io_setup); returns 0 if the system has none.

@@ -1,5 +1,6 @@
 """A node refuses files that are not its own, and turns damage to its own into misses."""
 
+import fcntl
 import json
 import os
 import tempfile
@@ -83,6 +84,33 @@ def test_two_processes_cannot_share_a_file(tmp_path: Path) -> None:
         code, message = refusal(*flash.options(tmp_path, "32m"))
         assert code == 75 and "another process uses the flash file" in message
         assert flash.missing(node, KEYS) == []
+
+
+def test_the_file_is_not_shared_with_memcached_in_either_order(tmp_path: Path) -> None:
+    """memcached takes a record lock."""
+    with (tmp_path / "flash").open("wb") as file:
+        fcntl.lockf(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        code, message = refusal(*flash.options(tmp_path))
+        assert code == 75 and "another process uses the flash file" in message
+        assert (tmp_path / "flash").stat().st_size == 0
+        fcntl.lockf(file, fcntl.LOCK_UN)
+        with Server("kiln", *flash.options(tmp_path)), pytest.raises(BlockingIOError):
+            fcntl.lockf(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
+
+
+def test_a_file_in_memory_gets_a_warning(memory_file: Path) -> None:
+    with Server("kiln", "--flash", f"{memory_file}:16m") as node:
+        assert f"{memory_file} is on tmpfs, so it takes 16 MiB of memory" in node.log()
+
+
+@pytest.mark.parametrize("size", ["96m", "64m"], ids=["same size", "other size"])
+def test_an_empty_start_leaves_no_old_value_in_the_file(tmp_path: Path, size: str) -> None:
+    with Server("kiln", *flash.options(tmp_path)) as node:
+        flash.store(node, KEYS)
+        flash.evict(node)
+    assert flash.value_of(KEYS[0]) in (tmp_path / "flash").read_bytes()
+    with Server("kiln", *flash.options(tmp_path, size)):
+        assert (tmp_path / "flash").read_bytes()[4096:].count(0) == (int(size[:-1]) << 20) - 4096
 
 
 def test_ext_path_turns_flash_on_and_statistics_follow_the_values(tmp_path: Path) -> None:

@@ -66,6 +66,10 @@ package struct FlashFile: Sendable {
         do throws(NodeError) {
             try Self.lock(descriptor, settings)
             identity = try Self.inspect(descriptor, settings)
+            if identity == nil, kiln_overwrite_in_place(descriptor) != 0 {
+                logger.warning(
+                    "\(settings.path) is copied on write, so a full disk can fail its writes")
+            }
             try Self.allocate(descriptor, settings, isNew: identity == nil)
         } catch {
             Glibc.close(descriptor)
@@ -74,7 +78,14 @@ package struct FlashFile: Sendable {
         (path, self.descriptor) = (settings.path, descriptor)
         minValueBytes = settings.minValueBytes
         capacity = UInt64(settings.bytes - Self.blockBytes)
-        if kiln_bypass_page_cache(descriptor) != 0 {
+        let isDirect = kiln_bypass_page_cache(descriptor) == 0
+        if kiln_is_in_memory(descriptor) != 0 {
+            logger.warning(
+                """
+                \(path) is on tmpfs, so it takes \(settings.bytes >> 20) MiB of memory beyond -m \
+                until it is deleted: put the flash file on an SSD
+                """)
+        } else if !isDirect {
             logger.warning("\(path) has no direct I/O, so its values also fill the page cache")
         }
     }
@@ -85,9 +96,15 @@ package struct FlashFile: Sendable {
         .badFlashFile(path: settings.path, reason: "\(what) (\(String(cString: strerror(code))))")
     }
 
+    /// Takes both kinds of lock, which do not see each other; memcached takes a record lock.
     private static func lock(_ descriptor: Int32, _ settings: FlashSettings) throws(NodeError) {
         for _ in 0..<lockTries {
-            if flock(descriptor, LOCK_EX | LOCK_NB) == 0 { return }
+            // Any other error means that the file system has no record locks.
+            if flock(descriptor, LOCK_EX | LOCK_NB) == 0,
+                ![EAGAIN, EACCES].contains(kiln_lock_records(descriptor, F_WRLCK))
+            {
+                return
+            }
             usleep(10_000)
         }
         throw .flashFileInUse(path: settings.path)
@@ -139,13 +156,18 @@ package struct FlashFile: Sendable {
         guard pwrite(descriptor, [magic, format, 0], 24, 0) == 24, fdatasync(descriptor) == 0 else {
             throw failure(settings, "it cannot be written")
         }
-        guard ftruncate(descriptor, off_t(settings.bytes)) == 0 else {
-            throw failure(settings, "its size cannot be set")
-        }
-        let code = kiln_allocate(descriptor, 0, settings.bytes)
-        guard code == 0 || code == EOPNOTSUPP else {
+        if case let code = empty(descriptor, bytes: settings.bytes), code != 0 {
             throw failure(settings, "its space cannot be reserved", code: code)
         }
+    }
+
+    /// Discards all but the header, reserves the file's space, and returns 0 or an `errno`.
+    private static func empty(_ descriptor: Int32, bytes: Int) -> Int32 {
+        guard ftruncate(descriptor, off_t(blockBytes)) == 0,
+            ftruncate(descriptor, off_t(bytes)) == 0
+        else { return errno }
+        let code = kiln_allocate(descriptor, 0, bytes)
+        return code == EOPNOTSUPP ? 0 : code
     }
 
     /// Returns the log to which the references in a node's memory belong, if this file has it.
@@ -167,6 +189,13 @@ package struct FlashFile: Sendable {
         if case let code = write(UnsafeRawBufferPointer(block), at: -Self.blockBytes), code != 0 {
             logger.warning("cannot write to \(path) (\(String(cString: strerror(code))))")
         }
+        // No item refers to the values of an earlier log, and they must not stay readable.
+        if self.identity != nil,
+            case let code = Self.empty(descriptor, bytes: Self.blockBytes + Int(capacity)),
+            code != 0
+        {
+            logger.warning("cannot empty \(path) (\(String(cString: strerror(code))))")
+        }
         return header.beginFlashLog(in: identity, capacity: capacity)
     }
 
@@ -181,5 +210,8 @@ package struct FlashFile: Sendable {
     }
 
     /// Lets another process use the file.
-    func unlock() { flock(descriptor, LOCK_UN) }
+    func unlock() {
+        kiln_lock_records(descriptor, F_UNLCK)
+        flock(descriptor, LOCK_UN)
+    }
 }
