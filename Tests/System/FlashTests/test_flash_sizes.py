@@ -52,6 +52,11 @@ def test_a_lower_limit_out_of_range_is_refused():
     assert done.returncode != 0 and "--flash-min-size" in done.stderr and "32" in done.stderr
 
 
+def test_a_lower_limit_that_excludes_every_value_gets_a_warning(tmp_path):
+    with Server("kiln", *flash.options(tmp_path), "--flash-min-size", "2000000") as node:
+        assert "no value goes to flash" in node.log()
+
+
 class LargeValueCluster(Cluster):
     def launch(self, number, flags):
         return Node(*flags, "-m", "64", "-I", "4m", "--flash", f"{self.directory}/flash-{number}:256m")

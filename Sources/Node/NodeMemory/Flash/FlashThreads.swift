@@ -56,6 +56,9 @@ package final class FlashThreads: FlashDevice {
             logger.warning(
                 "values over \(largest >> 20) MiB do not go to flash, although -I allows them")
         }
+        if file.minValueBytes >= itemSizeLimit {
+            logger.warning("no value goes to flash, because --flash-min-size is not below -I")
+        }
         valueBytes = file.minValueBytes...largest
         (self.file, self.memory, self.logger) = (file, memory, logger)
         hasLostValues = memory.header.hasFlashLog && file.continuedLog(of: memory.header) == nil
