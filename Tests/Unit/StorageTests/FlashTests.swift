@@ -72,14 +72,20 @@ struct FlashTests {
     @Test func aWriteIsRefusedRatherThanDisplacingReferencesWhileValuesArePinned() throws {
         let (bed, keys) = (FlashBed(flashBytes: 16 << 20), 0..<2_000)
         for key in keys { #expect(bed.set(key, value(key)) && bed.demote(key)) }
+        #expect(bed.set(4_000, value(0, bytes: 60_000)) && bed.demote(4_000))
         var pins: [PinnedValue] = []
         for key in 5_000..<5_040 where bed.set(key, value(key, bytes: 60_000)) {
             pins.append(bed.store.pin(try #require(bed.item(key))))
         }
         #expect((8..<20).contains(pins.count), "memory is full of pinned values")
         #expect(keys.allSatisfy { bed.value($0) == value($0) })
+        #expect(bed.load(4_000))
+        bed.finishRead()
+        #expect(bed.item(4_000)?.isOnFlash == true, "a scan's value waits on flash")
         for pin in pins { bed.store.unpin(pin.token) }
-        #expect(bed.set(6_000, value(0, bytes: 60_000)))
+        #expect(bed.set(6_000, value(0, bytes: 60_000)) && bed.load(4_000))
+        bed.finishRead()
+        #expect(bed.item(4_000)?.isOnFlash == false)
         bed.store.checkInvariants(pool: bed.pool)
     }
 

@@ -35,11 +35,11 @@ extension Store {
         // Commands have ignored an item that the log has passed, so it may have been deleted since.
         guard let value = result.value, !flash.hasLost(old) else { return lose(item) }
         // If there is no room, a value that a client has read stays on flash. One that a scan needs
-        // is removed, because the scan would wait for it forever.
+        // is removed, because the scan would wait for it forever, unless pins are in the way.
         flash.isPromoting = result.read.ticket != nil
         defer { flash.isPromoting = false }
         guard let position = try? allocate(shape.bytes, attributes.expiry, keeping: item, at: now)
-        else { return flash.isPromoting ? () : lose(item) }
+        else { return flash.isPromoting || hasPinnedValues ? () : lose(item) }
         let fresh = layout(at: position)
         fresh.write(shape, like: old, place, isResident: true)
         value.withUnsafeBytes { fresh.writeValue([parts.front, $0, parts.back]) }

@@ -254,7 +254,7 @@ extension Store {
     }
 
     /// True if a segment that eviction would take next has a value that is being sent or received.
-    private var hasPinnedValues: Bool {
+    var hasPinnedValues: Bool {
         var isPinned = false
         queues.forEachHead { slot in
             let known = info(slot).pointee
