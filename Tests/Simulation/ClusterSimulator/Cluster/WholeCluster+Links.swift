@@ -284,10 +284,29 @@ extension WholeCluster {
 
     /// Sends answer frames back to the requesting member.
     mutating func send(_ bytes: [UInt8], to peer: ClusterPeer, _ address: LoopAddress) {
-        guard let delay = passage(from: address.machine, to: peer.sender.machine) else { return }
+        guard let delay = passage(from: address.machine, to: peer.sender.machine) else {
+            return lose(bytes, of: peer)
+        }
         let arrival = max(world.now + delay, peer.link.lastReturn)
         if peer.connection == peer.link.connection { peer.link.lastReturn = arrival }
         world.schedule(.answer(ClusterAnswer(bytes, over: peer)), after: arrival - world.now)
+    }
+
+    /// Loses answer frames, and resets the connection if a stream's answer is among them.
+    ///
+    /// A request times out by itself. A stream relies on TCP, which loses nothing while it is open.
+    private mutating func lose(_ bytes: [UInt8], of peer: ClusterPeer) {
+        var (rest, isStream) = (bytes[...], false)
+        while let header = PeerFrame(taking: &rest) {
+            if header.kind == .handOff || header.kind == .backup { isStream = true }
+            rest = rest.dropFirst(header.payloadCount)
+        }
+        guard isStream, peer.connection == peer.link.connection else { return }
+        let reset = max(world.now, peer.link.lastReturn) + 1
+        peer.link.lastReturn = reset + 1
+        let event = LinkEvent(
+            owner: peer.sender, link: peer.link, connection: peer.connection, kind: .closed)
+        world.schedule(.link(event), after: reset - world.now)
     }
 }
 
