@@ -191,7 +191,9 @@ def test_the_volume_follows_the_memory_until_it_is_installed_and_goes_with_the_r
     assert installed["spec"]["persistentVolumeClaimRetentionPolicy"]["whenDeleted"] == "Delete"
 
 
-@pytest.mark.parametrize(("volume", "file"), [("100Mi", "90m"), ("100Gi", "92160m"), ("2Ti", "1887436m")])
+@pytest.mark.parametrize(
+    ("volume", "file"), [("256Mi", "128m"), ("2Gi", "1280m"), ("100Gi", "92160m"), ("2Ti", "1887436m")]
+)
 def test_an_upgrade_can_give_each_pod_a_flash_file(helm, volume, file):
     before, after = (find(helm.render(values), "StatefulSet") for values in ({}, {"flash": {"size": volume}}))
     assert "KILN_FLASH" not in variables(before)

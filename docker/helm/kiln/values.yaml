@@ -73,6 +73,7 @@ memoryFile: false
 # A file for evicted values, on a second volume of each pod. The volume is created and deleted with the pod.
 flash:
   # The size of the volume, such as 100Gi, of which the file takes nine tenths. Empty turns flash off.
+  # The file of a volume under 8Gi leaves 768Mi to the file system, or half of the volume if that is less.
   size: ""
   # A class of SSDs, preferably local ones.
   storageClass: ""

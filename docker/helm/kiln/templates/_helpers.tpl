@@ -42,11 +42,12 @@ app.kubernetes.io/part-of: kiln
 {{- sub $mebibytes (max 64 (div $mebibytes 5)) -}}
 {{- end -}}
 
-{{/* The MiB of the flash file. The rest of its volume is for the file system. */}}
+{{/* The MiB of the flash file. The rest of its volume is for the file system, which takes more of a small one. */}}
 {{- define "kiln.flashFileSize" -}}
 {{- $number := regexFind "^[0-9]+" .Values.flash.size -}}
 {{- $unit := get (dict "Mi" 1 "Gi" 1024 "Ti" 1048576) (trimPrefix $number .Values.flash.size) -}}
-{{- div (mul $number $unit 9) 10 -}}
+{{- $volume := mul $number $unit -}}
+{{- min (div (mul $volume 9) 10) (max (div $volume 2) (sub $volume 768)) -}}
 {{- end -}}
 
 {{/* A value as text. Helm reads numbers as floats, and would print a large one as 2e+06. */}}
