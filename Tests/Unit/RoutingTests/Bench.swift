@@ -107,9 +107,9 @@ final class Bench {
     }
 
     /// Runs the router's once-per-turn work.
-    func turn(isReceiving: Bool = false) {
+    func turn(isReceiving: Bool = false, hasRoom: Bool = true) {
         router.beginTurn(at: clocks)
-        router.finishTurn()
+        router.finishTurn(hasRoom: hasRoom)
         carryOut()
         for link in router.activeLinks {
             router.forwarder.tick(link, isReceiving: isReceiving)

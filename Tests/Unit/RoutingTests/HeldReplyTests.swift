@@ -182,6 +182,20 @@ import Testing
         #expect(bench.paused.isEmpty)
     }
 
+    @Test func aLargeValueIsNotReadWhileOtherRepliesTakeTheRoom() {
+        let (bytes, hash, now) = (Array(plain.utf8), bench.hash(plain), bench.now)
+        _ = bench.run(
+            "set \(plain) 0 0 66000\r\n\(String(repeating: "v", count: 66_000))\r\n", of: client)
+        let isOnFlash = bench.host.shard.store.demote(bytes.span.bytes, hash: hash, at: now)
+        submit("get \(plain)\r\n")
+        submit("get \(other)\r\n")
+        #expect(isOnFlash && bench.deliver(client) == "")
+        bench.turn(hasRoom: false)
+        #expect(flash.finishReads().isEmpty)
+        bench.turn()
+        #expect(flash.finishReads().count == 1)
+    }
+
     @Test func nothingIsReadForAConnectionThatHasClosed() {
         storeOnFlash(plain)
         submit("get \(plain)\r\n")

@@ -23,7 +23,8 @@ public struct ValueGap: Equatable, Sendable {
     ) -> [UInt8] {
         var whole: [UInt8] = []
         var done = 0
-        whole.reserveCapacity(values.reduce(bytes.count) { $0 + ($1?.count ?? 0) })
+        // The last line of a `get` follows, and must not double the buffer of a large value.
+        whole.reserveCapacity(values.reduce(bytes.count + 64) { $0 + ($1?.count ?? 0) })
         for (gap, value) in zip(gaps, values) {
             whole += bytes[done..<(value == nil ? gap.reply.lowerBound : gap.offset) - base]
             whole += value ?? gap.miss

@@ -123,8 +123,9 @@ struct AwaitedValues {
         guard let request = entry.request, let queue = replies.connections.find(request.connection)
         else { return true }
         // The oldest open reply waits for room only briefly, and not if later ones are taking it.
+        // A `get` always has its last line among them.
         if queue.pointee.headNumber == request.slot {
-            return hasRoom || queue.pointee.byteCount > 0
+            return hasRoom || queue.pointee.byteCount > Self.smallBytes
                 || now - request.beganAt > FlashRead.timeout
                 || entry.gaps.allSatisfy { $0.place.count <= Self.smallBytes }
         }
