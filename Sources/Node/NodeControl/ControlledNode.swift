@@ -4,6 +4,7 @@ package import Logging
 package import NodeTransport
 package import Placement
 package import Primitives
+package import Routing
 package import TLS
 
 /// A node whose membership, consensus and routing table are managed by a control thread.
@@ -86,7 +87,9 @@ package enum LoopOrder: Sendable {
     /// Deliver the deletes that the previous process still owed.
     case inheritDeletes
     /// Report the deletes that are still owed, because the node has left the cluster.
-    case listDeletes(PendingDeletes)
+    case listDeletes(LoopAnswer<[InheritedDelete]>)
+    /// Report the size of the items in the loop's shards, because the node is about to leave.
+    case countBytes(LoopAnswer<Int>)
     /// Make all of the node's items misses, as if they had been evicted.
     case evictAll
 }

@@ -7,6 +7,7 @@ internal import NodeViews
 internal import Placement
 internal import Primitives
 internal import Routing
+internal import Storage
 
 extension DataLoop {
     /// Processes the mailbox's messages in arrival order.
@@ -82,7 +83,13 @@ extension DataLoop {
         case .inheritDeletes:
             let time = shared.clock.now
             shared.cluster?.restart.inherit { RouterRestart.inherit($0, at: time, &router) }
-        case .listDeletes(let pending): pending.answer(RouterRestart.owedDeletes(of: router))
+        case .listDeletes(let answer): answer.value = RouterRestart.owedDeletes(of: router)
+        case .countBytes(let answer):
+            var bytes = 0
+            shards.forEach(of: number, among: shared.configuration.threads) {
+                bytes += $0.store.statistics.liveBytes
+            }
+            answer.value = bytes
         case .evictAll:
             // Unlike `flush_all`, this lets an heir of the memory accept older items from others.
             for shard in 0..<shards.count { shards.withShard(shard) { $0.flush([]) } }

@@ -3,7 +3,7 @@ internal import Glibc
 package import Logging
 internal import NodeTransport
 internal import Primitives
-package import Routing
+internal import Routing
 internal import Synchronization
 internal import Placement
 
@@ -21,24 +21,25 @@ extension ClusterShared {
                 usleep(Self.pollMicroseconds)
             }
         }
+        func collect<Value>(_ answers: [LoopAnswer<Value>]) -> [Value] {
+            wait { answers.contains { $0.value == nil } }
+            return answers.compactMap(\.value)
+        }
         outages.use { $0.beginStop() }
         let end = node.clock.now.advanced(by: .seconds(configuration.deliveringSeconds))
         wait { outages.owesDeletes && node.clock.now < end }
-        var drain = DrainProgress(ownShare, storedBytes: node.upkeep.storedBytes)
+        // The published statistics lack the items of the last tick.
+        let sizes = node.askLoops(LoopOrder.countBytes)
+        var drain = DrainProgress(ownShare)
         post(.leave)
         wait {
             drain.note(ownShare)
             return !hasEnded.load(ordering: .acquiring)
         }
-        drain.report(isMember: ownShare != nil, to: node.logger)
+        let storedBytes = collect(sizes).reduce(0, +)
+        drain.report(of: storedBytes, isMember: ownShare != nil, to: node.logger)
         guard outages.owesDeletes else { return }
-        let answers = (0..<node.loopCount).map { loop in
-            let answer = PendingDeletes()
-            node.send(.listDeletes(answer), loop: loop)
-            return answer
-        }
-        wait { answers.contains { $0.deletes.withLock { $0 == nil } } }
-        restart.bequeath(answers.flatMap { $0.deletes.withLock { $0 ?? [] } })
+        restart.bequeath(Array(collect(node.askLoops(LoopOrder.listDeletes)).joined()))
     }
 
     /// This node's share of the keys; nil if the routing table does not list it.
@@ -76,12 +77,28 @@ extension ClusterShared {
     }
 }
 
-/// The owed deletes of one event loop, which a stopping node has asked for.
-package final class PendingDeletes: Sendable {
-    fileprivate let deletes = Mutex<[InheritedDelete]?>(nil)
+/// One event loop's answer to a stopping node.
+package final class LoopAnswer<Value: Sendable>: Sendable {
+    private let answer = Mutex<Value?>(nil)
 
-    /// Gives the event loop's answer.
-    package func answer(_ owed: [InheritedDelete]) { deletes.withLock { $0 = owed } }
+    /// Nil until the loop has answered.
+    package var value: Value? {
+        get { answer.withLock { $0 } }
+        set { answer.withLock { $0 = newValue } }
+    }
+}
+
+extension ControlledNode {
+    /// Sends an order to each event loop, and returns the places for their answers.
+    fileprivate func askLoops<Value>(_ order: (LoopAnswer<Value>) -> LoopOrder)
+        -> [LoopAnswer<Value>]
+    {
+        (0..<loopCount).map { loop in
+            let answer = LoopAnswer<Value>()
+            send(order(answer), loop: loop)
+            return answer
+        }
+    }
 }
 
 extension ClusterConfiguration {

@@ -5,20 +5,19 @@ internal import Logging
 /// Follows a stopping node's share of the keys, for the log.
 struct DrainProgress {
     private let firstShare: Double
-    private let storedBytes: Int
     /// The share in the last routing table that listed the node.
     private var lastShare: Double
 
-    /// Starts with the node's share, which is nil if it is not a member, and its items' size.
-    init(_ share: Double?, storedBytes: Int) {
-        (firstShare, lastShare, self.storedBytes) = (share ?? 0, share ?? 0, storedBytes)
-    }
+    /// Starts with the node's share, which is nil if it is not a member.
+    init(_ share: Double?) { (firstShare, lastShare) = (share ?? 0, share ?? 0) }
 
     /// Records the share in the latest routing table.
     mutating func note(_ share: Double?) { lastShare = share ?? lastShare }
 
-    /// Logs the items that were not handed off; `isMember` is true if the node still owns them.
-    func report(isMember: Bool, to logger: Logger) {
+    /// Logs the part of `storedBytes` that was not handed off.
+    ///
+    /// `isMember` is true if the node still owns that part.
+    func report(of storedBytes: Int, isMember: Bool, to logger: Logger) {
         guard firstShare > 0, lastShare > 0, storedBytes > 0 else { return }
         let part = min(1, lastShare / firstShare)
         let amount = """
