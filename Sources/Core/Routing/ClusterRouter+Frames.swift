@@ -222,6 +222,7 @@ extension ClusterRouter {
         case .results(let results): for result in results { complete(result) }
         case .fillOver(let hash): fills.endings.note(hash)
         case .backups: backups.wake()
+        case .moves(let moves): receive(moves)
         case .values(let results):
             // A value that no reply waits for has been read for a stream, which can now continue.
             if hasBackups, results.contains(where: { $0.read.ticket == nil }) { backups.wake() }

@@ -106,6 +106,8 @@ public enum RouterMail: Sendable {
     case backups
     /// Reads from flash have ended; the device sends this.
     case values([FlashResult])
+    /// A shard's batch of values has been moved on flash; the device sends this.
+    case moves([FlashMove])
 }
 
 extension ShardSet {

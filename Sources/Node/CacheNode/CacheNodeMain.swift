@@ -85,7 +85,9 @@ public enum CacheNodeMain {
         warn(ofConnections: limit, configuration, logger)
         if !configuration.ignoredOptions.isEmpty {
             let options = configuration.ignoredOptions.joined(separator: " ")
-            logger.notice("ignoring these options: \(options)")
+            // The cache is smaller than the operator expects without one of its files.
+            let losesFile = configuration.ignoredOptions.contains { $0.hasPrefix("-o ext_path") }
+            logger.log(level: losesFile ? .warning : .notice, "ignoring these options: \(options)")
         }
         if configuration.leavesCoreDumps && !leavesDumps {
             logger.warning("a crash will leave no core dump: the system's limit is 0 (ulimit -Hc)")
@@ -93,11 +95,7 @@ public enum CacheNodeMain {
         ProtectedMode.warn(configuration, listeners, logger)
         SettingsFiles.shared.repeatReloads { Self.reload(shared, by: reload) }
         SettingsFiles.shared.finishStart()
-        try flash?.start { [inboxes = shared.inboxes] results in
-            for (loop, own) in Dictionary(grouping: results, by: { $0.read.loop % inboxes.count }) {
-                inboxes[loop].post(.router(.values(own)))
-            }
-        }
+        try flash?.start(delivering: shared.inboxes)
         let threads = try Self.start(shared)
         let reader = try shared.startLoading()
         if reader != nil { Fallback.dropItems() }

@@ -28,6 +28,8 @@ enum LoopMessage: Sendable {
     case hotKeys(HotDirectory)
     /// Deliver this message from another loop's router to this loop's router.
     case router(RouterMail)
+    /// Maintain the loop's shards now, instead of at the next tick.
+    case maintain
     /// Send these bytes to all other nodes.
     case broadcast([UInt8])
     /// Send each payload to its receiver.
@@ -74,6 +76,8 @@ extension Mailbox<LoopMessage> {
                 }
             case .makeRoom:
                 waiting.removeAll { if case .makeRoom = $0 { true } else { false } }
+            case .maintain:
+                waiting.removeAll { if case .maintain = $0 { true } else { false } }
             case .broadcast, .send, .tellAccount, .tellWhy: return waiting.count < Self.updateLimit
             default: break
             }

@@ -209,9 +209,7 @@ package final class MemoryFile: Sendable {
         } catch { throw .system("it can't be mapped", code: errno) }
         let (header, machine) = (LastingHeader(at: range.start), NodeClock.machine)
         var refusal = length != 0 && length != shape.byteCount ? LastingRefusal.otherShape : nil
-        if refusal != nil, let formerLayout,
-            !(LastingHeader.layout...LastingHeader.flashLayout).contains(formerLayout)
-        {
+        if refusal != nil, let formerLayout, !LastingHeader.usableLayouts.contains(formerLayout) {
             refusal = .otherLayout(formerLayout)
         }
         if length == shape.byteCount, !header.isNew {

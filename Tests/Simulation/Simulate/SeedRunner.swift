@@ -38,7 +38,7 @@ struct SeedRunner {
         }
         say("coverage:")
         for event in arguments.simulated.expectedCoverage
-            + (arguments.hasFlash ? CoverageEvent.flash : [])
+            + (arguments.hasFlash ? CoverageEvent.flash + CoverageEvent.rareFlash : [])
         { say("  \(event) \(coverage[event])") }
         say("digest of all seeds: \(String(digest, radix: 16))")
         for event in missing { say("NEVER MET: \(event)") }

@@ -20,6 +20,7 @@ import Testing
         let report = SimulatedProtocol.cluster.run(options)
         #expect(report.violation == nil)
         #expect(report.coverage[.valuesRead] > 50 && report.coverage[.valuesLost] > 0)
+        #expect(report.coverage[.valuesMoved] > 0)
     }
 
     /// Seed 7336 recalls copies during a restart in place, and seed 8807 has a suspicion while the

@@ -77,6 +77,12 @@ def test_a_foreign_file_is_never_changed(tmp_path: Path) -> None:
     assert (file.read_text(), file.stat().st_mode & 0o777) == ("Dear reader", 0o644)
 
 
+def test_a_second_file_gets_a_warning(tmp_path: Path) -> None:
+    with Server("kiln", "-o", f"ext_path={tmp_path}/first:16m,ext_path={tmp_path}/second:16m") as node:
+        (line,) = (line for line in node.log().splitlines() if "a node has one flash file" in line)
+        assert "warning" in line
+
+
 def test_two_processes_cannot_share_a_file(tmp_path: Path) -> None:
     with Server("kiln", *flash.options(tmp_path)) as node:
         flash.store(node, KEYS)

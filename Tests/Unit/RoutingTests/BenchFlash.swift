@@ -8,8 +8,10 @@ final class BenchFlash: FlashDevice {
     private let state = Mutex((bytes: [UInt8](), reads: [FlashRead]()))
 
     var log: FlashLog {
-        FlashLog(capacity: 1 << 30, start: 0, head: state.withLock { UInt64($0.bytes.count) })
+        let head = state.withLock { UInt64($0.bytes.count) }
+        return FlashLog(capacity: 1 << 30, regionBytes: 1 << 30, start: 0, head: head)
     }
+    var sweep: FlashSweep? { nil }
     var isStalled: Bool { false }
     var stallLimit: Duration { .seconds(1) }
 
@@ -25,6 +27,10 @@ final class BenchFlash: FlashDevice {
         state.withLock { $0.reads.append(request) }
         return true
     }
+
+    func move(_ batch: [FlashRead]) { preconditionFailure("this device has no sweeps") }
+
+    func report(_ tally: FlashTally) { preconditionFailure("this device has no sweeps") }
 
     /// Ends the reads that have begun; if `isLost`, the device returns nothing.
     func finishReads(isLost: Bool = false) -> [FlashResult] {

@@ -5,22 +5,28 @@ import Storage
 
 /// A device whose file is an array, and whose reads end when the test says so.
 final class TestFlash: FlashDevice, @unchecked Sendable {
-    private(set) var log: FlashLog
+    var space: FlashSpace
     var file: [UInt8]
     var isStalled = false
     var valueBytes = 512...FlashPlace.largestBytes
     let stallLimit = Duration.seconds(30)
     var reads: [FlashRead] = []
+    var batch: [FlashRead] = []
     private(set) var writtenBytes = 0
 
     init(capacity: Int) {
-        log = FlashLog(capacity: UInt64(capacity), after: 0)
+        let log = FlashLog(capacity: UInt64(capacity), regionBytes: (capacity + 63) / 64, after: 0)
+        space = FlashSpace(log, shardCount: 1)
         file = Array(repeating: 0, count: capacity)
     }
 
+    var log: FlashLog { space.log }
+    var sweep: FlashSweep? { space.sweep }
+
     func append(_ value: UnsafeRawBufferPointer) -> UInt64? {
-        guard !isStalled, let position = log.reserve(value.count) else { return nil }
-        let offset = log.offset(of: position)
+        guard !isStalled, let position = space.reserve(value.count),
+            let offset = log.extent(from: position).offset
+        else { return nil }
         file.withUnsafeMutableBytes {
             UnsafeMutableRawBufferPointer(rebasing: $0[offset...]).copyMemory(from: value)
         }
@@ -34,8 +40,24 @@ final class TestFlash: FlashDevice, @unchecked Sendable {
     }
 
     func finish(_ read: FlashRead) -> FlashResult {
-        file[log.offset(of: read.place.position)...].prefix(read.place.count)
+        file[(log.offset(of: read.place) ?? file.count)...].prefix(read.place.count)
             .withUnsafeBytes { FlashResult(read, $0) }
+    }
+
+    func move(_ batch: [FlashRead]) {
+        precondition(self.batch.isEmpty, "a shard has two batches")
+        self.batch = batch
+    }
+
+    func report(_ tally: FlashTally) { space.add(tally) }
+
+    /// Copies the values of the batch, and returns the outcomes.
+    func copyBatch() -> [FlashMove] {
+        defer { batch = [] }
+        return batch.map { read in
+            guard let value = finish(read).value else { return FlashMove(read, .lost) }
+            return FlashMove(read, value.withUnsafeBytes(append).map { .written($0) } ?? .unwritten)
+        }
     }
 }
 
@@ -44,7 +66,7 @@ final class FlashBed {
     let pool: TestPool
     let flash: TestFlash
     var store: Store
-    let now = Instant(nanoseconds: 0)
+    var now = Instant(nanoseconds: 0)
     private var counter: UInt64 = 0
 
     init(memoryBytes: Int = 1 << 20, flashBytes: Int, itemBytes: Int = 1 << 16) {
@@ -74,8 +96,9 @@ final class FlashBed {
 
     /// Stores a value, and returns false if there is no room.
     @discardableResult
-    func set(_ key: Int, _ value: [UInt8]) -> Bool {
-        let attributes = mint()
+    func set(_ key: Int, _ value: [UInt8], expiry: Expiry = .never) -> Bool {
+        var attributes = mint()
+        attributes.expiry = expiry
         return with(key) {
             (try? store.put($0, hash: $1, value: value.span.bytes, attributes: attributes, at: now))
                 != nil
@@ -116,9 +139,19 @@ final class FlashBed {
         store.promote(flash.finish(read), hash: KeyHash(of: read.key.span.bytes), at: now)
     }
 
+    /// Maintains the store and moves its batches until neither has work left.
+    func settle() {
+        while true {
+            while store.maintain(at: now) {}
+            guard !flash.batch.isEmpty else { return }
+            store.finish(flash.copyBatch())
+        }
+    }
+
     /// Runs the commands that these bytes stand for, and traps if a key has a wrong value.
     func play(_ bytes: some Collection<UInt8>) {
         var (model, rest) = ([Int: [UInt8]](), Array(bytes)[...])
+        var moves: [FlashMove] = []
         while let verb = rest.popFirst(), let first = rest.popFirst(), let size = rest.popFirst() {
             let key = Int(first)
             let value = Array("<\(counter)>".utf8) + Array(repeating: first, count: Int(size) * 80)
@@ -142,7 +175,10 @@ final class FlashBed {
             case 12: touch(key, flags: UInt32(size % 2))
             case 13: flash.file[(key << 8 | Int(size)) * 61 % flash.file.count] ^= verb | 1
             case 14: flash.isStalled = size < 16
-            default: _ = store.maintain(at: now)
+            default:
+                if !moves.isEmpty { store.finish(moves) }
+                _ = store.maintain(at: now)
+                moves = flash.copyBatch()
             }
             let found = self.value(key)
             precondition(found == nil || found == model[key], "key \(key) has a wrong value")

@@ -101,6 +101,16 @@ struct FlashTests {
         bed.store.checkInvariants(pool: bed.pool)
     }
 
+    @Test func referencesToLargeValuesFillTheirSegments() {
+        let (bed, keys) = (FlashBed(flashBytes: 64 << 20), 0..<1_000)
+        for key in keys {
+            bed.set(key, value(key, bytes: 60_000))
+            bed.settle()
+        }
+        let evictions = bed.store.statistics.evictions
+        #expect(evictions == 0 && bed.value(0) == value(0, bytes: 60_000))
+    }
+
     @Test func referencesTakeHalfOfTheMemoryAtMost() {
         let bed = FlashBed(flashBytes: 32 << 20)
         for key in 0..<30_000 { bed.set(key, value(key, bytes: 520)) }
@@ -293,18 +303,6 @@ struct FlashTests {
         #expect(copy(2, of: 2, version: 5, wasRead: true) == false)
         #expect(bed.flash.writtenBytes == written)
         bed.store.checkInvariants(pool: bed.pool)
-    }
-
-    @Test func noValueCrossesTheEndOfTheFile() {
-        var log = FlashLog(capacity: 100, after: 130)
-        let positions = [60, 50, 101, 50].map { log.reserve($0) }
-        #expect(positions == [200, 300, nil, 350])
-        let beyond = log.reserve(10, limit: 409)
-        #expect(beyond == nil && log.head == 400)
-        let kept = [299, 300, 399, 400].map {
-            log.contains(FlashPlace(position: $0, count: 1, checksum: 0))
-        }
-        #expect(kept == [false, true, true, false])
     }
 
     @Test(arguments: UInt64(1)...4)

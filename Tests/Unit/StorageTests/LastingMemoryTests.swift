@@ -96,7 +96,7 @@ final class LastingMemoryTests {
         #expect(refusal { header, _ in header.flushDue = 5 } == nil)
         #expect(refusal { $1[0] = 5 } == .foreign)
         #expect(refusal { $1[1] = 1 } == .otherLayout(1))
-        #expect(refusal { $1[1] = 4 } == .otherLayout(4))
+        #expect(refusal { $1[1] = 5 } == .otherLayout(5))
         #expect(refusal { $1[9] = 0 } == .otherShape)
         #expect(refusal { $1[5] ^= 1 } == .damaged)
         // A file on a disk: not all that was written last may be there.

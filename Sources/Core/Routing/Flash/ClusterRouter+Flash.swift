@@ -39,6 +39,12 @@ extension ClusterRouter {
         fillGaps()
     }
 
+    /// Passes the outcomes of a batch to its shard.
+    mutating func receive(_ moves: [FlashMove]) {
+        guard let key = moves.first?.read.key else { return }
+        host.use(KeyHash(of: key.span.bytes)) { $0.store.finish(moves) }
+    }
+
     /// Begins the reads that may begin, and answers with misses where the device takes too long.
     @inline(never)
     mutating func finishFlashTurn(hasRoom: Bool) {

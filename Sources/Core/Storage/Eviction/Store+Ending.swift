@@ -5,8 +5,9 @@ extension Store {
     /// Does a bounded amount of housekeeping.
     ///
     /// One call frees part of an expired or flushed segment, removes some items under flushed
-    /// prefixes, shrinks the index, or returns memory to an overcommitted pool. A sweep inspects a
-    /// few segments per call, to find expired ones that are queued behind a longer-lived segment.
+    /// prefixes, counts values on flash, shrinks the index, or returns memory to an overcommitted
+    /// pool. A sweep inspects a few segments per call, to find expired ones that are queued behind
+    /// a longer-lived segment.
     ///
     /// - Returns: True if more work may be ready now.
     public mutating func maintain(at now: Instant) -> Bool {
@@ -19,13 +20,14 @@ extension Store {
             return true
         }
         if sweepLostReferences(at: now) || clearSampled(at: now) { return true }
-        // Do not sweep while loading, because flushed items may still arrive from disk.
+        // Do not sweep while loading, because items may still arrive from disk.
         let isSweeping = reopening == nil && sweepFlushed(at: now)
+        let isCounting = reopening == nil && stepFlashSweep(at: now)
         let isOvercommitted = source.isOvercommitted()
         if isOvercommitted { isShortOfMemory = true }
         let isShrinking = shrinkIndex()
         return isOvercommitted && configuration.evicts && releaseSomething(at: now) || isSweeping
-            || isShrinking
+            || isCounting || isShrinking
     }
 
     /// Gives back some buckets of an oversized index if items need the memory; false if it did not.
@@ -56,8 +58,11 @@ extension Store {
     private func isFinished(_ slot: UInt32, at now: Instant) -> Bool {
         guard slot != 0, info(slot).pointee.pins == 0 else { return false }
         let known = info(slot).pointee
-        // The whole memory was written while the segment was open.
-        let isIdle = counts.merges > 0 && nextSequence - known.sequence > heldBytes
+        // The whole memory was written while the segment was open. But references to large values
+        // fill theirs that slowly.
+        let isIdle =
+            counts.merges > 0 && nextSequence - known.sequence > heldBytes
+            && !(known.holdsReferences && flash.device != nil)
         return isIdle || known.usedBytes > 0 && hasEnded(known, at: now)
     }
 

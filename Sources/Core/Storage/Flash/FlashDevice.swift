@@ -7,6 +7,8 @@ public import Primitives
 public protocol FlashDevice: AnyObject, Sendable {
     /// The log's current positions.
     var log: FlashLog { get }
+    /// The sweep that is under way; see ``FlashSpace/sweep``.
+    var sweep: FlashSweep? { get }
     /// The sizes of the values that eviction writes; at most ``FlashPlace/largestBytes``.
     var valueBytes: ClosedRange<Int> { get }
     /// True while a read has taken longer than ``FlashRead/timeout``.
@@ -20,6 +22,12 @@ public protocol FlashDevice: AnyObject, Sendable {
     ///
     /// - Returns: False if the device is stalled, or too many reads are waiting.
     func read(_ request: FlashRead) -> Bool
+    /// Starts to copy values to the head; each shard has one such batch at a time.
+    ///
+    /// The batch's event loop gets a ``FlashMove`` for each value once all have been written.
+    func move(_ batch: [FlashRead])
+    /// Takes a shard's report on the sweep; see ``FlashSpace/add(_:)``.
+    func report(_ tally: FlashTally)
 }
 
 /// A request for a value on flash.

@@ -23,6 +23,9 @@ struct FlashTier {
     var stall: (began: Instant, seen: Instant)?
     /// The oldest segment of references, and the offset up to which it has no live item.
     var swept: (slot: UInt32, offset: Int) = (0, 0)
+    /// The number of the device's last sweep that the store has begun, and its progress.
+    var lastSweep = 0
+    var progress: FlashSweepProgress?
 
     /// The number of spare segments that one round of eviction may need.
     var spares: Int { device == nil ? 1 : 2 }

@@ -108,8 +108,12 @@ public struct LastingHeader {
 
     /// The layout of memory that has been used with flash, whose items may have one more field.
     public static let flashLayout: UInt64 = 3
+    /// The layout of memory whose flash file has had a region reused out of order.
+    public static let regionLayout: UInt64 = 4
+    /// The layouts that can be used in place.
+    public static let usableLayouts = layout...regionLayout
     /// The layouts whose saved items can be loaded; in layout 1, slots are whole segments.
-    public static let savedLayouts = 1...flashLayout
+    public static let savedLayouts = 1...regionLayout
 
     /// "KILNMEM" and a newline, so that the file is easy to recognize.
     public static let magic: UInt64 = 0x0A4D_454D_4E4C_494B
@@ -117,7 +121,7 @@ public struct LastingHeader {
     private static let clockLimit: Int64 = 8 * 365 * 86_400 * 1_000_000_000
 
     /// The header's words; those up to `checksum` are written only at startup.
-    private enum Word: Int {
+    enum Word: Int {
         case magic, layout, segmentBytes, slotCount, shardCount, secret, machineBootID, origin
         case checksum
         // This word is written at startup too, and is 0 in layout 1.
@@ -127,9 +131,11 @@ public struct LastingHeader {
         case sinceBoot, date, slotEnd, cluster, bootID, flushDue, isMarked
         // These are 0 in memory that was never used with flash.
         case flashFile, flashStart, flashHead
+        // These count only in layout 4; see LastingHeader+Flash.swift.
+        case flashEmpty, flashFormer, flashRegions
     }
 
-    private let words: UnsafeMutablePointer<UInt64>
+    let words: UnsafeMutablePointer<UInt64>
 
     /// The header at the beginning of some memory.
     public init(at address: UInt) {
@@ -139,12 +145,12 @@ public struct LastingHeader {
         words = pointer
     }
 
-    private subscript(_ word: Word) -> UInt64 {
+    subscript(_ word: Word) -> UInt64 {
         get { words[word.rawValue] }
         nonmutating set { words[word.rawValue] = newValue }
     }
 
-    private var checksum: UInt64 {
+    var checksum: UInt64 {
         let bytes = UnsafeRawBufferPointer(start: words, count: Word.checksum.rawValue * 8)
         return KeyHash(of: bytes.bytes).value
     }
@@ -195,32 +201,6 @@ public struct LastingHeader {
         }
     }
 
-    /// Returns the log that the references in this memory belong to, if it is in this file.
-    public func flashLog(in file: UInt64, capacity: UInt64) -> FlashLog? {
-        guard file == self[.flashFile] else { return nil }
-        return FlashLog(capacity: capacity, start: self[.flashStart], head: self[.flashHead])
-    }
-
-    /// Begins a log in another file, so that all earlier references are lost for good.
-    ///
-    /// - Precondition: `file`, the file's random identity, is above 1.
-    public func beginFlashLog(in file: UInt64, capacity: UInt64) -> FlashLog {
-        let log = FlashLog(capacity: capacity, after: self[.flashHead])
-        (self[.flashStart], self[.flashHead]) = (log.start, log.head)
-        (self[.flashFile], self[.layout]) = (file, Self.flashLayout)
-        self[.checksum] = checksum
-        return log
-    }
-
-    /// True if the last process that used this memory had a log.
-    public var hasFlashLog: Bool { self[.flashFile] > 1 }
-
-    /// Records that the node runs without its log, whose references therefore miss changes.
-    public func leaveFlashLog() { self[.flashFile] = min(self[.flashFile], 1) }
-
-    /// Records the log's head, which must happen before an item refers to the newest value.
-    public func record(flashHead: UInt64) { self[.flashHead] = flashHead }
-
     /// True if ``begin(_:secret:origin:_:)`` has never completed on this memory.
     public var isNew: Bool { self[.checksum] == 0 }
 
@@ -228,7 +208,7 @@ public struct LastingHeader {
     public func begin(
         _ shape: LastingShape, secret: UInt64, origin: Int64, _ clocks: MachineClocks
     ) {
-        self[.layout] = self[.flashFile] == 0 ? Self.layout : Self.flashLayout
+        self[.layout] = self[.flashFile] == 0 ? Self.layout : max(self[.layout], Self.flashLayout)
         self[.segmentBytes] = UInt64(shape.segmentBytes)
         self[.slotBytes] = UInt64(shape.geometry.slotBytes)
         self[.slotCount] = UInt64(shape.slotCount)
@@ -283,8 +263,9 @@ public struct LastingHeader {
         isVolatile: Bool = false, _ clocks: MachineClocks
     ) throws(LastingRefusal) -> Int64 {
         guard self[.magic] == Self.magic else { throw .foreign }
-        guard (isCopy ? Self.savedLayouts : Self.layout...Self.flashLayout).contains(self[.layout])
-        else { throw .otherLayout(self[.layout]) }
+        guard (isCopy ? Self.savedLayouts : Self.usableLayouts).contains(self[.layout]) else {
+            throw .otherLayout(self[.layout])
+        }
         guard self[.checksum] == checksum,
             SegmentGeometry.isValid(Int(truncatingIfNeeded: self[.segmentBytes]))
         else { throw .damaged }

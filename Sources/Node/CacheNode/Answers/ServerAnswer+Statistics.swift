@@ -41,10 +41,23 @@ extension ServerAnswer {
             let survey = ConnectionSurvey(asking: client.pointee.number, loop: loop)
             rest = .stream(ConnectionStream(survey))
         case "cachedump": answerCachedump()
-        // memcached without external storage also returns an empty list.
-        case "extstore": text.append(ReplyText.end)
+        case "extstore": appendRegions()
         default: text.append(ReplyText.error)
         }
+    }
+
+    /// Lists the regions of the flash file as extstore's pages; the list is empty without flash.
+    private mutating func appendRegions() {
+        for (number, region) in (shared.shards.flash?.usage ?? []).enumerated() {
+            text.append(
+                text: """
+                    STAT \(number):version \(region.version)\r
+                    STAT \(number):bytes \(region.bytes)\r
+                    STAT \(number):bucket 0\r
+                    STAT \(number):free_bucket 0\r\n
+                    """)
+        }
+        text.append(ReplyText.end)
     }
 
     private mutating func resetStatistics() {

@@ -30,6 +30,7 @@ extension DataLoop {
             case .describeItems(let picture, let then): then(picture.described(shared, now))
             case .hotKeys(let directory): router.learn(directory)
             case .router(let mail): router.handleMail(mail)
+            case .maintain: hasMaintenance = true
             case .broadcast(let payload): router.broadcast(payload)
             case .send(let payloads):
                 for (node, bytes) in payloads {

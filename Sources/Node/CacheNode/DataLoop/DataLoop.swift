@@ -73,7 +73,7 @@ struct DataLoop: ~Copyable {
     var stalls: StallWatch
     private var pacing = CrowdPacing()
     var ticks = TickSchedule()
-    private var hasMaintenance = false
+    var hasMaintenance = false
     private var stage = Stage.serving
     /// True if the node is configured for a cluster, even if it has not joined yet.
     let isClustered: Bool

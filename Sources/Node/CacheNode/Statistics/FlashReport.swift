@@ -44,8 +44,9 @@ struct FlashReport {
 
     private var fileStatistics: [(StaticString, UInt64)] {
         [
-            ("extstore_compact_lost", 0),
-            ("extstore_compact_rescues", 0), ("extstore_compact_skipped", 0),
+            ("extstore_compact_lost", counts.lostMoves),
+            ("extstore_compact_rescues", counts.movedValues),
+            ("extstore_compact_skipped", counts.failedMoves),
             ("extstore_page_allocs", 0), ("extstore_page_evictions", 0),
             ("extstore_page_reclaims", 0),
             ("extstore_pages_free", pages(counts.limitBytes) - pages(counts.usedBytes)),
@@ -57,6 +58,7 @@ struct FlashReport {
             ("extstore_bytes_fragmented", 0), ("extstore_limit_maxbytes", counts.limitBytes),
             ("extstore_io_queue", UInt64(counts.queuedReads)),
             ("kiln_flash_skipped", counts.skippedValues), ("kiln_flash_errors", counts.errors),
+            ("kiln_flash_moved_bytes", counts.movedBytes),
         ]
     }
 
@@ -94,6 +96,7 @@ struct FlashReport {
                 counts.skippedValues
             ),
             ("kiln_flash_errors", "Failed reads and writes of the flash file.", counts.errors),
+            ("kiln_flash_moved_bytes", "Bytes of values written by compaction.", counts.movedBytes),
         ]
         for (name, help, value) in counters { list.counter(name + "_total", help, value) }
     }

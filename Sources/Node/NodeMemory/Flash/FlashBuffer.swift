@@ -9,9 +9,13 @@ struct FlashBuffer: @unchecked Sendable {
     /// The size of a write, unless the buffer is being emptied.
     static let pieceBytes = 1 << 20
 
-    private(set) var log: FlashLog
+    var space: FlashSpace
     /// The position up to which the log has been written, or has failed to be.
     var written: UInt64
+    /// The position after the last write that has failed.
+    var failedEnd: UInt64 = 0
+    /// True once the process has given up the file.
+    var isClosed = false
     /// The first position that this buffer has held.
     private let start: UInt64
     /// The size of the largest value, rounded up to whole pieces.
@@ -19,14 +23,16 @@ struct FlashBuffer: @unchecked Sendable {
     private let bytes: UnsafeMutableRawBufferPointer
 
     /// Creates a buffer with room for four pieces, and for four of the largest values.
-    init(_ log: FlashLog, largestBytes: Int) {
+    init(_ space: FlashSpace, largestBytes: Int) {
         let pieces = (largestBytes + Self.pieceBytes - 1) / Self.pieceBytes
         self.largestBytes = pieces * Self.pieceBytes
         bytes = FlashFile.allocateBlocks(bytes: 4 * (Self.pieceBytes + self.largestBytes))
-        self.log = log
-        self.log.closeBlock(of: FlashFile.blockBytes)
-        (written, start) = (self.log.head, self.log.head)
+        self.space = space
+        self.space.closeBlock(of: FlashFile.blockBytes)
+        (written, start) = (self.space.log.head, self.space.log.head)
     }
+
+    var log: FlashLog { space.log }
 
     /// The bytes that wait to be written.
     var backlog: Int { Int(log.head - written) }
@@ -36,39 +42,47 @@ struct FlashBuffer: @unchecked Sendable {
         precondition(value.count <= largestBytes, "the value is too large for the write buffer")
         // Leave room, so that a value which is only partly written is still whole in the buffer.
         let limit = written + UInt64(bytes.count - largestBytes)
-        guard let position = log.reserve(value.count, limit: limit) else { return nil }
+        guard !isClosed, let position = space.reserve(value.count, limit: limit) else { return nil }
         let (first, rest) = parts(at: position, count: value.count)
         first.copyMemory(from: UnsafeRawBufferPointer(rebasing: value[..<first.count]))
         rest.copyMemory(from: UnsafeRawBufferPointer(rebasing: value[first.count...]))
         return position
     }
 
-    /// Copies a value to the start of `target`, or returns false if only the file has it.
-    func copy(_ place: FlashPlace, to target: UnsafeMutableRawBufferPointer) -> Bool {
+    /// Where a read finds its value.
+    enum Source {
+        case copied, lost
+        /// The value is at this offset in the log's part of the file.
+        case file(Int)
+    }
+
+    /// Copies a value to the start of `target` if the buffer has it, and says where it is.
+    func find(_ place: FlashPlace, copyingTo target: UnsafeMutableRawBufferPointer) -> Source {
         guard place.position >= start, place.position + UInt64(bytes.count) >= log.head else {
-            return false
+            return log.offset(of: place).map(Source.file) ?? .lost
         }
         let (first, rest) = parts(at: place.position, count: place.count)
         target.copyMemory(from: UnsafeRawBufferPointer(first))
         UnsafeMutableRawBufferPointer(rebasing: target[first.count...])
             .copyMemory(from: UnsafeRawBufferPointer(rest))
-        return true
+        return .copied
     }
 
     /// Makes everything up to now due, and returns the position after it.
     mutating func closeBlock() -> UInt64 {
-        log.closeBlock(of: FlashFile.blockBytes)
+        space.closeBlock(of: FlashFile.blockBytes)
         return log.head
     }
 
     /// Returns the next blocks to write and their offset in the log; nil if none are due.
     ///
-    /// Less than a piece is due only below `closed`, a result of ``closeBlock()``.
-    func nextPiece(closed: UInt64) -> (blocks: UnsafeRawBufferPointer, offset: Int)? {
+    /// Less than a piece is due only below `closed`, a result of ``closeBlock()``. Blocks without
+    /// an offset need no write, because their region has been used again.
+    func nextPiece(closed: UInt64) -> (blocks: UnsafeRawBufferPointer, offset: Int?)? {
         let due = backlog >= Self.pieceBytes ? Self.pieceBytes : Int(max(closed, written) - written)
         guard due > 0 else { return nil }
-        let offset = log.offset(of: written)
-        let blocks = parts(at: written, count: min(due, Int(log.capacity) - offset)).first
+        let (offset, count) = log.extent(from: written)
+        let blocks = parts(at: written, count: min(due, count)).first
         return (UnsafeRawBufferPointer(blocks), offset)
     }
 

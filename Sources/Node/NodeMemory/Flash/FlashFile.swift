@@ -1,4 +1,4 @@
-// The flash file: one block with a header, and then the circular log of values.
+// The flash file: one block with a header, and then the regions of the log of values.
 //
 //   0  "KILNFLSH"     8  UInt64 format, which is 1     16  UInt64 the log's random identity
 //
@@ -23,6 +23,11 @@ package struct FlashFile: Sendable {
     let descriptor: Int32
     /// The size of the log.
     let capacity: UInt64
+    /// The size of a region: the whole blocks that divide the log into the most regions.
+    private var regionBytes: Int {
+        let unit = FlashLog.regionLimit * Self.blockBytes
+        return (Int(capacity) + unit - 1) / unit * Self.blockBytes
+    }
     /// The identity of the log in the file; nil if the file is new or has another size.
     private let identity: UInt64?
 
@@ -172,7 +177,7 @@ package struct FlashFile: Sendable {
 
     /// Returns the log to which the references in a node's memory belong, if this file has it.
     func continuedLog(of header: LastingHeader) -> FlashLog? {
-        identity.flatMap { header.flashLog(in: $0, capacity: capacity) }
+        identity.flatMap { header.flashLog(in: $0, capacity: capacity, regionBytes: regionBytes) }
     }
 
     /// Returns the log to which the references in a node's memory belong, or begins a new one.
@@ -196,7 +201,7 @@ package struct FlashFile: Sendable {
         {
             logger.warning("cannot empty \(path) (\(String(cString: strerror(code))))")
         }
-        return header.beginFlashLog(in: identity, capacity: capacity)
+        return header.beginFlashLog(in: identity, capacity: capacity, regionBytes: regionBytes)
     }
 
     static func allocateBlocks(bytes: Int) -> UnsafeMutableRawBufferPointer {

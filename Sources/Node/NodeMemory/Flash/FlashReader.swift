@@ -4,8 +4,10 @@
 // forbid io_uring.
 internal import CLinux
 internal import Glibc
+internal import NodeTransport
 internal import Primitives
 internal import Storage
+internal import Synchronization
 
 /// A read, and the time at which an event loop asked for it.
 struct QueuedFlashRead {
@@ -27,8 +29,8 @@ struct FlashReader {
     private struct Slot {
         let read: QueuedFlashRead
         let blocks: UnsafeMutableRawBufferPointer
-        /// The offset of the blocks in the file, and of the value in the blocks.
-        let offset, lead: Int
+        /// The offset of the value in the blocks.
+        let lead: Int
         let since: Instant
     }
 
@@ -50,23 +52,23 @@ struct FlashReader {
     /// The time at which the oldest read under way began.
     var oldest: Instant? { slots.lazy.compactMap { $0?.since }.min() }
 
-    /// Begins at most ``room`` reads; `copy` gets each value that may still be in memory.
+    /// Begins at most ``room`` reads, of which those from `buffer` end at once.
     mutating func begin(
-        _ queued: [QueuedFlashRead], at now: Instant,
-        copy: (FlashPlace, UnsafeMutableRawBufferPointer) -> Bool
+        _ queued: [QueuedFlashRead], at now: Instant, _ buffer: borrowing Mutex<FlashBuffer>
     ) {
         let mask = FlashFile.blockBytes - 1
         var reads: [iocb] = []
         for read in queued {
             let place = read.request.place
-            let (start, number) = (Int(place.position % file.capacity), free.removeLast())
-            let lead = start & mask
+            let (lead, number) = (Int(place.position) & mask, free.removeLast())
             let blocks = FlashFile.allocateBlocks(bytes: (lead + place.count + mask) & ~mask)
-            let offset = FlashFile.blockBytes + start - lead
-            slots[number] = Slot(read: read, blocks: blocks, offset: offset, lead: lead, since: now)
-            if copy(place, UnsafeMutableRawBufferPointer(rebasing: blocks[lead...])) {
-                end(number, count: blocks.count)
-            } else {
+            slots[number] = Slot(read: read, blocks: blocks, lead: lead, since: now)
+            let target = UnsafeMutableRawBufferPointer(rebasing: blocks[lead...])
+            switch buffer.withLock({ $0.find(place, copyingTo: target) }) {
+            case .copied: end(number, count: blocks.count)
+            case .lost: end(number, count: 0, isLost: true)
+            case .file(let start):
+                let offset = FlashFile.blockBytes + start - lead
                 reads.append(
                     kiln_aio_read(
                         file.descriptor, blocks.baseAddress, blocks.count, offset, signal, number))
@@ -74,10 +76,12 @@ struct FlashReader {
         }
         let started =
             context == 0 || reads.isEmpty ? 0 : kiln_aio_submit(context, &reads, reads.count)
-        for number in reads[started...].map({ Int($0.aio_data) }) {
-            guard let slot = slots[number] else { continue }
+        for read in reads[started...] {
+            guard case let number = Int(read.aio_data), let blocks = slots[number]?.blocks else {
+                continue
+            }
             let count = pread(
-                file.descriptor, slot.blocks.baseAddress, slot.blocks.count, slot.offset)
+                file.descriptor, blocks.baseAddress, blocks.count, Int(read.aio_offset))
             end(number, count: count < 0 ? -Int(errno) : count)
         }
     }
@@ -92,12 +96,13 @@ struct FlashReader {
         }
     }
 
-    /// Ends a read that has returned `count` bytes, or a negated `errno`.
-    private mutating func end(_ number: Int, count: Int) {
+    /// Ends a read that has returned `count` bytes or a negated `errno`, or whose value `isLost`.
+    private mutating func end(_ number: Int, count: Int, isLost: Bool = false) {
         guard let slot = slots[number].take() else { return }
-        let code = count == slot.blocks.count ? 0 : count < 0 ? Int32(-count) : ENODATA
+        let isWhole = count == slot.blocks.count
+        let code = isWhole || isLost ? 0 : count < 0 ? Int32(-count) : ENODATA
         let request = slot.read.request
-        let value = slot.blocks[slot.lead...].prefix(code == 0 ? request.place.count : 0)
+        let value = slot.blocks[slot.lead...].prefix(isWhole ? request.place.count : 0)
         ended.append((slot.read, FlashResult(request, .init(rebasing: value)), code))
         slot.blocks.deallocate()
         free.append(number)

@@ -2,6 +2,10 @@
 package struct FlashStatistics: Sendable {
     package var (writtenValues, writtenBytes): (UInt64, UInt64) = (0, 0)
     package var (readValues, readBytes): (UInt64, UInt64) = (0, 0)
+    /// The values that compaction has written again, and their size.
+    package var (movedValues, movedBytes): (UInt64, UInt64) = (0, 0)
+    /// The values that compaction has found lost or damaged, and those that it could not write.
+    package var (lostMoves, failedMoves): (UInt64, UInt64) = (0, 0)
     /// The values that were evicted, because the device had not kept up.
     package var skippedValues: UInt64 = 0
     /// The reads that ended too late for their reply, or were not begun because the device is slow.

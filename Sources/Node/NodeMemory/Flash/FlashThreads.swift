@@ -6,7 +6,7 @@ internal import Primitives
 package import Storage
 internal import Synchronization
 
-/// A node's flash device: one thread that writes the log, and one that reads values.
+/// A node's flash device: one thread writes the log, one reads values, and one moves them.
 package final class FlashThreads: FlashDevice {
     /// The reads that wait, oldest first, and the time at which the oldest of the others began.
     private struct Reads {
@@ -27,14 +27,17 @@ package final class FlashThreads: FlashDevice {
     /// The time between two log lines about one problem, for which status shows it too.
     private static let problemTime = Duration.seconds(60)
 
-    private let file: FlashFile
-    private let memory: MemoryFile
+    let file: FlashFile
+    let memory: MemoryFile
     private let logger: Logger
-    private let buffer: Mutex<FlashBuffer>
+    let buffer: Mutex<FlashBuffer>
     private let reads = Mutex(Reads())
-    private let counts = Mutex(FlashStatistics())
+    let counts = Mutex(FlashStatistics())
     private let problems = Mutex<[String: Instant]>([:])
+    /// The batches that wait to be moved, of which each shard has at most one.
+    let batches = Mutex<[[FlashRead]]>([])
     private let (writer, reader): (Wakeup, Wakeup)
+    let mover: Wakeup
     /// True if reads were added since the reader was last woken.
     private let hasNewReads = Atomic(false)
     /// True once the node has begun to stop.
@@ -48,9 +51,9 @@ package final class FlashThreads: FlashDevice {
     /// Continues the log that the references in `memory` belong to, or begins one.
     ///
     /// The log takes values up to the largest that an item can have.
-    package init(_ file: FlashFile, for memory: MemoryFile, itemSizeLimit: Int, _ logger: Logger)
-        throws(NodeError)
-    {
+    package init(
+        _ file: FlashFile, for memory: MemoryFile, itemSizeLimit: Int, _ logger: Logger
+    ) throws(NodeError) {
         let largest = min(max(file.minValueBytes, itemSizeLimit), FlashPlace.largestBytes)
         if itemSizeLimit > largest {
             logger.warning(
@@ -64,22 +67,42 @@ package final class FlashThreads: FlashDevice {
         hasLostValues = memory.header.hasFlashLog && file.continuedLog(of: memory.header) == nil
         writer = try Wakeup(isPolled: true)
         reader = try Wakeup(isPolled: false)
-        buffer = Mutex(FlashBuffer(file.log(for: memory.header, logger), largestBytes: largest))
+        mover = try Wakeup(isPolled: false)
+        let space = FlashSpace(
+            file.log(for: memory.header, logger), shardCount: memory.shape.shardCount)
+        buffer = Mutex(FlashBuffer(space, largestBytes: largest))
+        change { _ in }
     }
 
     /// Starts the threads, which run until the process ends.
-    package func start(deliver: @escaping @Sendable ([FlashResult]) -> Void) throws(NodeError) {
+    ///
+    /// `deliverMoves` gets the outcomes of each batch, and an empty list when a sweep has begun.
+    package func start(
+        deliver: @escaping @Sendable ([FlashResult]) -> Void,
+        deliverMoves: @escaping @Sendable ([FlashMove]) -> Void
+    ) throws(NodeError) {
         _ = try NodeThread.start("kiln-flash-out", servesClients: true) { self.keepWriting() }
         _ = try NodeThread.start("kiln-flash-in", servesClients: true) { self.keepReading(deliver) }
+        _ = try NodeThread.start("kiln-flash-move", servesClients: true) {
+            self.keepMoving(deliverMoves)
+        }
+    }
+
+    /// Changes the log, records it before any shard sees it, and announces a sweep that begins.
+    func change<Result: Sendable>(_ body: (inout FlashBuffer) -> Result) -> Result {
+        let (result, hasNewSweep) = buffer.withLock { buffer in
+            let before = buffer.space.sweep
+            let result = body(&buffer)
+            if !buffer.isClosed { memory.header.record(buffer.log) }
+            return (result, buffer.space.sweep != nil && buffer.space.sweep != before)
+        }
+        if hasNewSweep { mover.ring() }
+        return result
     }
 
     /// Waits until the values so far are written, and returns false if the device is stalled.
     package func flush() -> Bool {
-        let (end, head) = (
-            memory.clock.now.advanced(by: Self.closingTime), buffer.withLock { $0.closeBlock() }
-        )
-        closed.max(head, ordering: .relaxed)
-        writer.ring()
+        let (end, head) = (memory.clock.now.advanced(by: Self.closingTime), closeBlock())
         while buffer.withLock({ $0.written < head }) {
             guard memory.clock.now < end else { return false }
             usleep(200)
@@ -87,8 +110,17 @@ package final class FlashThreads: FlashDevice {
         return true
     }
 
+    /// Has the values so far written now, and returns the position after them.
+    func closeBlock() -> UInt64 {
+        let head = change { $0.closeBlock() }
+        closed.max(head, ordering: .relaxed)
+        writer.ring()
+        return head
+    }
+
     /// Writes the rest of the buffer and unlocks the file; no shard may be in use any more.
     package func close() {
+        buffer.withLock { $0.isClosed = true }
         guard !flush() else { return file.unlock() }
         logger.warning("the newest values on flash are lost: \(file.path) is stalled")
     }
@@ -103,6 +135,9 @@ package final class FlashThreads: FlashDevice {
         return all
     }
 
+    /// Each region's version and live bytes; see ``FlashSpace/usage``.
+    package var usage: [(version: UInt64, bytes: Int)] { buffer.withLock { $0.space }.usage }
+
     /// True if the device has recently failed, stalled or fallen behind.
     package var hasProblem: Bool {
         let now = memory.clock.now
@@ -110,7 +145,7 @@ package final class FlashThreads: FlashDevice {
     }
 
     /// Counts a problem, and logs it unless it was logged recently.
-    private func report(_ problem: String, _ counter: WritableKeyPath<FlashStatistics, UInt64>) {
+    func report(_ problem: String, _ counter: WritableKeyPath<FlashStatistics, UInt64>) {
         counts.withLock { $0[keyPath: counter] += 1 }
         let now = memory.clock.now
         let isNew = problems.withLock { ends in
@@ -126,18 +161,21 @@ package final class FlashThreads: FlashDevice {
     package var log: FlashLog { buffer.withLock { $0.log } }
 
     package func append(_ value: UnsafeRawBufferPointer) -> UInt64? {
-        let (position, wakes) = buffer.withLock { buffer in
-            let before = buffer.backlog
-            let position = buffer.append(value)
-            memory.header.record(flashHead: buffer.log.head)
-            let piece = FlashBuffer.pieceBytes
-            return (position, before == 0 || before < piece && buffer.backlog >= piece)
-        }
-        guard position != nil else {
+        guard let position = add(value) else {
             report("is slower than the evictions, so some values are dropped", \.skippedValues)
             return nil
         }
         counts.withLock { $0.writtenValues += 1 }
+        return position
+    }
+
+    /// Adds a value to the buffer and returns its position; nil if the buffer is full.
+    func add(_ value: UnsafeRawBufferPointer) -> UInt64? {
+        let (position, wakes) = change { buffer in
+            let (before, piece) = (buffer.backlog, FlashBuffer.pieceBytes)
+            let position = buffer.append(value)
+            return (position, before == 0 || before < piece && buffer.backlog >= piece)
+        }
         if wakes { writer.ring() }
         return position
     }
@@ -148,18 +186,20 @@ package final class FlashThreads: FlashDevice {
             let (piece, isEmpty) = buffer.withLock { ($0.nextPiece(closed: end), $0.backlog == 0) }
             guard let (blocks, offset) = piece else {
                 var event = pollfd(fd: writer.descriptor, events: Int16(POLLIN), revents: 0)
-                if poll(&event, 1, isEmpty ? -1 : Self.idleMilliseconds) == 0 {
-                    closed.max(buffer.withLock { $0.closeBlock() }, ordering: .relaxed)
-                }
+                if poll(&event, 1, isEmpty ? -1 : Self.idleMilliseconds) == 0 { _ = closeBlock() }
                 writer.wait()
                 continue
             }
-            if case let code = file.write(blocks, at: offset), code != 0 {
+            let code = offset.map { file.write(blocks, at: $0) } ?? 0
+            if code != 0 {
                 report("cannot be written (\(String(cString: strerror(code))))", \.errors)
-            } else {
+            } else if offset != nil {
                 counts.withLock { $0.writtenBytes += UInt64(blocks.count) }
             }
-            buffer.withLock { $0.written += UInt64(blocks.count) }
+            buffer.withLock { buffer in
+                buffer.written += UInt64(blocks.count)
+                if code != 0 { buffer.failedEnd = buffer.written }
+            }
         }
     }
 
@@ -204,9 +244,7 @@ package final class FlashThreads: FlashDevice {
             if !isBehind || device.room == 0 { reader.wait() }
             device.collect()
             let now = memory.clock.now
-            device.begin(takeReads(device, at: now), at: now) { place, target in
-                buffer.withLock { $0.copy(place, to: target) }
-            }
+            device.begin(takeReads(device, at: now), at: now, buffer)
             isBehind = reads.withLock { reads in
                 reads.begun = device.oldest
                 if reads.queue.isEmpty { reads.queue = [] }
@@ -235,8 +273,13 @@ package final class FlashThreads: FlashDevice {
         return taken.filter { !$0.isLate(at: now) }
     }
 
-    private func count(_ result: FlashResult, code: Int32, isLate: Bool) {
+    /// Reports a read's `errno`, unless that is 0.
+    func reportRead(_ code: Int32) {
         if code != 0 { report("cannot be read (\(String(cString: strerror(code))))", \.errors) }
+    }
+
+    private func count(_ result: FlashResult, code: Int32, isLate: Bool) {
+        reportRead(code)
         if result.value != nil && isLate {
             reportSlowRead()
         } else if result.value != nil {

@@ -100,6 +100,9 @@ enum ClusterAction {
     case itemsRestamped(LoopAddress, epoch: UInt64)
     /// A disk has read a value.
     case flashRead(LoopAddress, FlashRead)
+    /// A disk copies a batch of values, and then reports that it has written them.
+    case flashCopy(LoopAddress, [FlashRead])
+    case flashMoves(LoopAddress, [FlashMove])
     case link(LinkEvent)
     case replies(ClusterReplies)
     /// A client's flush reaches its node's control plane.
@@ -147,6 +150,8 @@ extension ClusterAction {
         case .backup(let loop, let report): 71 &<< 32 ^ loop.summary ^ report.id &<< 40
         case .itemsRestamped(let loop, let epoch): 70 &<< 32 ^ loop.summary ^ epoch &<< 40
         case .flashRead(let loop, let read): 72 &<< 32 ^ loop.summary ^ read.place.position &<< 40
+        case .flashCopy(let loop, let batch): 73 &<< 32 ^ loop.summary ^ UInt64(batch.count) &<< 40
+        case .flashMoves(let loop, let moves): 74 &<< 32 ^ loop.summary ^ UInt64(moves.count) &<< 40
         case .link(let event): 10 &<< 32 ^ event.owner.summary ^ event.connection &<< 40
         case .replies(let replies):
             11 &<< 32 ^ UInt64(replies.connection.client) ^ UInt64(replies.bytes.count) &<< 16

@@ -6,6 +6,7 @@ import DataPlane
 import Placement
 import Primitives
 import Routing
+import Storage
 
 extension WholeCluster {
     /// The interval between two rounds of a loop's housekeeping, and its longest wait for events.
@@ -133,6 +134,7 @@ extension WholeCluster {
         try judgeWaiting(process, loop)
         try judgeReceived(process, loop)
         process.shards[loop.number].maintain(at: loop.clock)
+        try judgeRegions(loop, process)
         if loop.clock >= loop.nextTick {
             loop.nextTick = loop.clock.advanced(by: .milliseconds(Self.tickMilliseconds))
             loop.router.sweepCopies()
@@ -197,7 +199,8 @@ extension WholeCluster {
             try closeCutConnections(loop)
         case .frame(let frame): try serve(frame, loop)
         case .answer(let answer): try take(answer, loop)
-        case .mail(.values(let results)): try take(results, loop)
+        case .mail(.values(let reads)): try take(.values(reads), about: reads.map(\.read), loop)
+        case .mail(.moves(let moves)): try take(.moves(moves), about: moves.map(\.read), loop)
         case .mail(let mail): loop.router.handleMail(mail)
         }
         try carryOut(loop)

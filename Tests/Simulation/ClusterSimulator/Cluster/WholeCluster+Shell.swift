@@ -69,7 +69,7 @@ extension WholeCluster {
             openShards(of: node, in: items), hashes: hashes, bootID: identity.bootID,
             at: clock(of: index))
         shareMemory(memory, of: node)
-        attachFlash(to: memory, of: node)
+        attachFlash(to: memory, items, of: node)
         memory.ignoresBounds = has(.minVersionIgnored)
         let process = ClusterProcess(
             control, memory, items, machine: index, bootID: node.machine.bootID)

@@ -240,6 +240,8 @@ struct WholeCluster {
             guard process(loop) != nil, !postponeControl(action, for: loop.machine) else { return }
             try step(.itemsRestamped(epoch: epoch), on: loop.machine)
         case .flashRead(let loop, let read): try finish(read, at: loop)
+        case .flashCopy(let loop, let batch): try copy(batch, at: loop)
+        case .flashMoves(let loop, let moves): deliver(moves, to: loop)
         case .link(let event): try handle(event, action)
         case .replies(let replies): try deliver(replies)
         case .clientFlush(let flush): try ask(flush, action)

@@ -76,6 +76,7 @@ public enum CoverageEvent: Int, CaseIterable, Sendable {
     // Backups
     case repliesHeld, writesBackedUp, backupReads, backupsStuck, backupMessagesDelayed
     case valuesDemoted, valuesRead, valuesLoaded, valuesLost, flashStalls, flushesDuringReads
+    case valuesMoved, changesDuringMoves, flushesDuringMoves, movesCutShort
     case machinesLostWithBackups, ownersLostWithWrites, forgottenKeysChosen, backupNodesLagging
 }
 
@@ -122,8 +123,11 @@ extension CoverageEvent {
     /// The events of a cluster with flash.
     public static let flash: [CoverageEvent] = [
         .valuesDemoted, .valuesRead, .valuesLoaded, .valuesLost, .flashStalls,
-        .flushesDuringReads,
+        .flushesDuringReads, .valuesMoved, .changesDuringMoves,
     ]
+
+    /// The events of a cluster with flash that a few seeds may lack.
+    public static let rareFlash: [CoverageEvent] = [.flushesDuringMoves, .movesCutShort]
 
     /// Events of a near node and its programs.
     static let near: [CoverageEvent] = [

@@ -7,16 +7,27 @@ import Storage
 
 extension WholeCluster {
     /// Gives a new process its machine's disk, which may lack the last writes.
-    mutating func attachFlash(to memory: ClusterMemory, of node: ClusterNode) {
+    mutating func attachFlash(to memory: ClusterMemory, _ items: OpenedItems, of node: ClusterNode)
+    {
         guard options.hasFlash else { return }
-        let flash = node.flash ?? ClusterFlash(capacity: Int(disks.within(40...600)))
-        (node.flash, memory.flash, flash.reads) = (flash, flash, [])
+        let flash =
+            node.flash
+            ?? ClusterFlash(capacity: Int(disks.within(40...600)), regions: 3 + disks.below(5))
+        // Items that are older than the disk's contents may have lost any of their values.
+        if !flash.restart(with: items), items.source != nil {
+            flash.keys = Array(keys.indices)
+        }
+        (node.flash, memory.flash) = (flash, flash)
         for shard in memory.shards { shard.shard.store.flashDevice = flash }
         if !isAtPeace, disks.chance(permille: 300) { damage(flash) }
     }
 
     private mutating func damage(_ flash: ClusterFlash) {
         for _ in 0..<flash.bytes.count / 20 { flash.bytes[disks.below(flash.bytes.count)] ^= 1 }
+    }
+
+    private func addDeadBytes(_ count: Int, _ flash: ClusterFlash) {
+        _ = Array(flash.bytes.reversed().prefix(count)).withUnsafeBytes(flash.append)
     }
 
     /// Sometimes moves a key's value to flash, as eviction would.
@@ -30,6 +41,10 @@ extension WholeCluster {
         world.coverage.add(.valuesDemoted)
         world.note("m\(machine) moves key-\(key) to flash")
         if !flash.keys.contains(key) { flash.keys.append(key) }
+        // Dead bytes make the regions sparse, so that their values are moved.
+        if disks.chance(permille: 300) {
+            addDeadBytes(1 + disks.below(flash.log.regionBytes), flash)
+        }
         noteFlashLosses(on: machine)
     }
 
@@ -44,21 +59,29 @@ extension WholeCluster {
         flash.stall = world.now..<world.now + disks.within(100_000_000...3_000_000_000)
     }
 
-    /// Schedules the ends of the reads that a loop has begun.
+    /// Schedules the ends of the reads and moves that a loop has begun.
     mutating func scheduleFlashReads(of loop: ClusterLoop) {
         guard let flash = loop.host.memory.flash else { return }
         for read in flash.reads {
             var address = loop.address
             address.loop = read.loop % Self.loopsPerNode
-            let isSlow = !isAtPeace && disks.chance(permille: 100)
-            let delay = disks.within(20_000...(isSlow ? 400_000_000 : 2_000_000))
-            world.schedule(
-                .flashRead(address, read), after: max(0, flash.stall.upperBound - world.now) + delay
-            )
+            world.schedule(.flashRead(address, read), after: delay(of: flash))
         }
-        flash.reads = []
+        for batch in flash.batches {
+            var address = loop.address
+            address.loop = batch[0].loop % Self.loopsPerNode
+            world.schedule(.flashCopy(address, batch), after: delay(of: flash))
+        }
+        (flash.reads, flash.batches) = ([], [])
         flash.isStalled = flash.stall.dropFirst(500_000_000).contains(world.now)
         noteFlashLosses(on: loop.address.machine)
+    }
+
+    /// Returns the time that the disk takes for one read or write.
+    mutating func delay(of flash: ClusterFlash) -> Int64 {
+        let isSlow = !isAtPeace && disks.chance(permille: 100)
+        return max(0, flash.stall.upperBound - world.now)
+            + disks.within(20_000...(isSlow ? 400_000_000 : 2_000_000))
     }
 
     /// Delivers what the disk has at the end of a read.
@@ -70,29 +93,29 @@ extension WholeCluster {
             world.schedule(.flashRead(address, read), after: disks.within(2_000_000...40_000_000))
             return try flush(String(decoding: read.key, as: UTF8.self), at: address.machine)
         }
+        let offset = flash.log.offset(of: read.place)
         if !isAtPeace, disks.chance(permille: 30) {
-            // The log comes round while the read is under way.
-            let other = Array(flash.bytes.reversed().prefix(flash.bytes.count / 3))
-            for _ in 0..<4 { _ = other.withUnsafeBytes(flash.append) }
+            // The file is overwritten while the read is under way.
+            for _ in 0..<4 { addDeadBytes(flash.bytes.count / 3, flash) }
             noteFlashLosses(on: address.machine)
         }
-        let result = flash.finish(read)
+        let result = flash.finish(read, at: offset)
         world.coverage.add(read.ticket == nil ? .valuesLoaded : .valuesRead)
         if result.value == nil { world.coverage.add(.valuesLost) }
         put(.mail(.values([result])), address)
     }
 
-    /// Gives a loop the results of its reads, and checks that they change no item and revive none.
-    func take(_ results: [FlashResult], _ loop: ClusterLoop) throws(Finding) {
+    /// Gives a loop the outcomes of reads or moves, which must change no item and revive none.
+    func take(_ mail: RouterMail, about reads: [FlashRead], _ loop: ClusterLoop) throws(Finding) {
         let now = clock(of: loop.address.machine)
         func item(_ key: [UInt8]) -> ShardItem? {
             let hash = KeyHash(of: key.span.bytes)
             return loop.shard(of: hash).item(key, hash, at: now)
         }
-        let before = results.map { item($0.read.key) }
-        loop.router.handleMail(.values(results))
-        for (result, old) in zip(results, before) {
-            guard let new = item(result.read.key),
+        let before = reads.map { item($0.key) }
+        loop.router.handleMail(mail)
+        for (read, old) in zip(reads, before) {
+            guard let new = item(read.key),
                 new.version != old?.version || new.value != old?.value
             else { continue }
             throw Finding(
@@ -101,7 +124,7 @@ extension WholeCluster {
         }
     }
 
-    private mutating func noteFlashLosses(on machine: Int) {
+    mutating func noteFlashLosses(on machine: Int) {
         guard let flash = nodes[machine].flash, let process = nodes[machine].process else { return }
         for key in flash.keys {
             let shard = process.shards[key % Self.shardsPerNode]
