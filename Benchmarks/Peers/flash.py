@@ -22,6 +22,7 @@ from common.page import show_table, write_page
 from common.report import add_markdown_option, arguments, in_turn, progress
 from common.servers import Server
 from common.targets import Verdict, at_most, conclude
+from Peers.flash_loads import EARLY_COMPACTION, LOADS, REWRITTEN_FILES, Load, Writer
 from Peers.miss_ratio import Workload, popular
 from Peers.traces import CREDITS, TRACES, read_keys, reads
 
@@ -35,11 +36,13 @@ Result = tuple[list[str], list[Verdict]]
 
 
 @contextmanager
-def started(program: str, sizes: tuple[int, int], options: argparse.Namespace) -> Iterator[tuple[Server, Path]]:
+def started(
+    program: str, sizes: tuple[int, int], options: argparse.Namespace, *flags: str
+) -> Iterator[tuple[Server, Path]]:
     """Starts a server with this memory and a new file of this size."""
     with tempfile.TemporaryDirectory(dir=options.directory) as folder:
         path = Path(folder) / "flash"
-        extra = ("-o", f"ext_path={path}:{sizes[1]}m")
+        extra = ("-o", f"ext_path={path}:{sizes[1]}m", *flags)
         with Server(program, program, memory_mb=sizes[0], cpus=SERVER_CPUS, extra=extra) as server:
             yield server, path
 
@@ -85,6 +88,40 @@ def missing(options: argparse.Namespace) -> Result:
         first quarter. The Zipf loads have an exponent of 0.9, over 400,000 and 1,500,000 keys."""
     columns = ["load", "MiB", "misses", "extstore", "bytes written for each byte set", "extstore"]
     return [text, show_table(columns, table), CREDITS if options.traces else ""], verdicts
+
+
+def play(load: Load, share: float, program: str, options: argparse.Namespace) -> tuple[float, int]:
+    """Returns the share of the live keys that miss after a load, and the bytes that were written to the file."""
+    with started(program, load.sizes, options, *load.options) as (server, _):
+        writer, keys = Writer(server, load.value_bytes, load.bytes_per_second), load.keys(share)
+        writer.write(keys)
+        if load.then:
+            load.then(load, writer, keys)
+        time.sleep(1)
+        written = count(server, "extstore_bytes_written")
+        return writer.miss_ratio(keys), written
+
+
+def keeping(options: argparse.Namespace) -> Result:
+    rows, extra_misses, wear = [], [], []
+    for name, load in LOADS.items():
+        for share in (0.3, 0.5, 0.8):
+            progress(f"{name}: {share:.0%}")
+            results = [play(load, share, program, options) for program in (options.ours, options.peer)]
+            misses, written = zip(*results, strict=True)
+            extra_misses.append(100 * (misses[0] - misses[1]))
+            wear.append(written[0] / written[1])
+            figures = [*(f"{m:.1%}" for m in misses), *(f"{w >> 20:,}" for w in written), f"{wear[-1]:.2f}"]
+            rows.append([name, f"{load.sizes[0]} + {load.sizes[1]:,}", f"{share:.0%}", *figures])
+    text = f"""One client stores values at 30 or 60 MB a second, until they fill the memory and the given share of the
+        file. The loads with rewrites then write {REWRITTEN_FILES} times the file's size. At the end, up to 5,000 of the
+        live keys are read once. For the random replacements, extstore has `{EARLY_COMPACTION[1]}`. With its defaults it
+        compacts so small a file too late, and drops live values instead of writing them again."""
+    columns = ["load", "MiB", "live", "misses", "extstore", "MiB written", "extstore", "ratio"]
+    return [text, show_table(columns, rows)], [
+        at_most("values that fit: points of misses above extstore's, at worst", max(extra_misses), 1),
+        at_most("values that fit: bytes written over extstore's, at worst", max(wear), 1.2),
+    ]
 
 
 def data(keys: int) -> list[str]:
@@ -203,7 +240,7 @@ def stalling(options: argparse.Namespace) -> Result:
     return [text], [at_most("p99 of hits from memory in a stall, over that without", ratio, 1.2)]
 
 
-PLAYS = {"misses": missing, "reads": reading, "fill": filling, "stall": stalling}
+PLAYS = {"misses": missing, "keeps": keeping, "reads": reading, "fill": filling, "stall": stalling}
 
 
 def main() -> None:
