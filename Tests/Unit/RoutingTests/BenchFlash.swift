@@ -32,6 +32,8 @@ final class BenchFlash: FlashDevice {
 
     func report(_ tally: FlashTally) { preconditionFailure("this device has no sweeps") }
 
+    func recount() {}
+
     /// Ends the reads that have begun; if `isLost`, the device returns nothing.
     func finishReads(isLost: Bool = false) -> [FlashResult] {
         state.withLock { state in

@@ -1,11 +1,11 @@
 import Placement
 import Primitives
-import Storage
 import Testing
 
 @testable import DataPlane
 @testable import MemcacheProtocol
 @testable import Routing
+@testable import Storage
 
 /// Replies that wait for flash, for the backup node or for the throttle, alone and together.
 @Suite struct HeldReplyTests {
@@ -182,14 +182,18 @@ import Testing
         #expect(bench.paused.isEmpty)
     }
 
-    @Test func aLargeValueIsNotReadWhileOtherRepliesTakeTheRoom() {
-        let (bytes, hash, now) = (Array(plain.utf8), bench.hash(plain), bench.now)
-        _ = bench.run(
-            "set \(plain) 0 0 66000\r\n\(String(repeating: "v", count: 66_000))\r\n", of: client)
-        let isOnFlash = bench.host.shard.store.demote(bytes.span.bytes, hash: hash, at: now)
+    @Test func aLargeValueIsNotReadWhileOtherRepliesTakeTheRoom() throws {
+        // The bench's store takes no large value, so a reference gets the place of one.
+        storeOnFlash(plain)
+        let (key, hash, now) = (Array(plain.utf8), bench.hash(plain), bench.now)
+        let large = [UInt8](repeating: 0, count: 66_000)
+        let position = try #require(large.withUnsafeBytes { flash.append($0) })
+        let place = FlashPlace(position: position, count: large.count, checksum: 0)
+        bench.host.shard.store.find(key.span.bytes, hash: hash, at: now, notBefore: .lowest)?
+            .layout.write(place, isResident: false)
         submit("get \(plain)\r\n")
         submit("get \(other)\r\n")
-        #expect(isOnFlash && bench.deliver(client) == "")
+        #expect(bench.deliver(client) == "")
         bench.turn(hasRoom: false)
         #expect(flash.finishReads().isEmpty)
         bench.turn()

@@ -93,6 +93,39 @@ struct FlashCompactionTests {
         #expect(bed.flash.writtenBytes == keys.count * Self.valueBytes && bed.flash.log.isCircular)
     }
 
+    @Test(
+        "moves end, and are bounded, whatever part of a region a value takes",
+        arguments: [0.26, 0.36, 0.52, 0.73, 1.1, 1.7], [60, 80, 120])
+    func largeValues(regions: Double, percent: Int) {
+        var random = SeededGenerator(seed: 1)
+        let bytes = Int(regions * Double(Self.fileBytes / 64))
+        let (keys, value) = (
+            0..<Self.fileBytes / bytes * percent / 100, [UInt8](repeating: 120, count: bytes)
+        )
+        for count in 0..<4 * keys.count {
+            let key = count < keys.count ? count : Int.random(in: keys, using: &random)
+            #expect(bed.set(key, value) && bed.demote(key))
+            bed.now = bed.now.advanced(by: .seconds(1))
+            bed.settle()
+        }
+        // The last sweep may exceed the bound by a few regions.
+        #expect(bed.flash.writtenBytes <= 4 * 4 * keys.count * bytes + Self.fileBytes / 16)
+    }
+
+    @Test func aFullFileNoticesThatManyValuesHaveDied() throws {
+        let keys = keys(percent: 130)
+        for key in keys { write(key) }
+        // The region that the head is in loses its earlier values in any case.
+        let oldest = try #require(keys.first { bed.item($0) != nil })
+        let lasting = oldest + 40..<oldest + 400
+        for key in lasting.upperBound..<keys.upperBound {
+            bed.store.remove(try #require(bed.item(key)))
+        }
+        bed.now = bed.now.advanced(by: .seconds(2))
+        for key in 10_000..<11_000 { write(key) }
+        #expect(missing(lasting) == 0)
+    }
+
     @Test func aMoveChangesOnlyThePlaceOfAnUnchangedItem() throws {
         let keys = awaitBatch()
         let (before, moves) = (try #require(bed.item(keys[0])).attributes, bed.flash.copyBatch())

@@ -23,8 +23,10 @@ final class TestFlash: FlashDevice, @unchecked Sendable {
     var log: FlashLog { space.log }
     var sweep: FlashSweep? { space.sweep }
 
-    func append(_ value: UnsafeRawBufferPointer) -> UInt64? {
-        guard !isStalled, let position = space.reserve(value.count),
+    func append(_ value: UnsafeRawBufferPointer) -> UInt64? { add(value, isMoved: false) }
+
+    func add(_ value: UnsafeRawBufferPointer, isMoved: Bool) -> UInt64? {
+        guard !isStalled, let position = space.reserve(value.count, isMoved: isMoved),
             let offset = log.extent(from: position).offset
         else { return nil }
         file.withUnsafeMutableBytes {
@@ -51,12 +53,15 @@ final class TestFlash: FlashDevice, @unchecked Sendable {
 
     func report(_ tally: FlashTally) { space.add(tally) }
 
+    func recount() { space.recount() }
+
     /// Copies the values of the batch, and returns the outcomes.
     func copyBatch() -> [FlashMove] {
         defer { batch = [] }
         return batch.map { read in
             guard let value = finish(read).value else { return FlashMove(read, .lost) }
-            return FlashMove(read, value.withUnsafeBytes(append).map { .written($0) } ?? .unwritten)
+            let position = value.withUnsafeBytes { add($0, isMoved: true) }
+            return FlashMove(read, position.map { .written($0) } ?? .unwritten)
         }
     }
 }
@@ -141,11 +146,12 @@ final class FlashBed {
 
     /// Maintains the store and moves its batches until neither has work left.
     func settle() {
-        while true {
+        for _ in 0..<1_000 {
             while store.maintain(at: now) {}
             guard !flash.batch.isEmpty else { return }
             store.finish(flash.copyBatch())
         }
+        preconditionFailure("compaction does not end")
     }
 
     /// Runs the commands that these bytes stand for, and traps if a key has a wrong value.

@@ -28,6 +28,8 @@ public protocol FlashDevice: AnyObject, Sendable {
     func move(_ batch: [FlashRead])
     /// Takes a shard's report on the sweep; see ``FlashSpace/add(_:)``.
     func report(_ tally: FlashTally)
+    /// Says that the last sweep's counts are old; see ``FlashSpace/recount()``.
+    func recount()
 }
 
 /// A request for a value on flash.

@@ -14,12 +14,16 @@ public struct FlashSpace: Sendable {
     private static let reserve = 3
     /// The number of regions that are written between two sweeps of a file that is full.
     private static let restingRegions = 4
+    /// The bytes that may be moved for each evicted byte, and the regions that this may add up to.
+    private static let (creditFactor, creditRegions) = (3, 8)
 
     private struct Region {
         /// The position of the region's first byte; nil if it has never been used.
         var start: UInt64?
         /// The bytes that items referred to at the last sweep; the size if none has counted them.
         var liveBytes = 0
+        /// The size of the values that were written to the region; its size if that is not known.
+        var placedBytes = 0
         /// The number of the sweep that found the region empty.
         var emptiedIn = 0
     }
@@ -33,17 +37,21 @@ public struct FlashSpace: Sendable {
     /// The sum of the reports on the sweep that is under way, and their number.
     private var (tally, reports) = (FlashTally(), 0)
     private var sweepCount = 0
-    /// The position before which no sweep begins unless it moves values.
-    private var restEnd: UInt64 = 0
+    /// The head when the last sweep began, and the position before which the next is not due.
+    private var (counted, restEnd): (UInt64, UInt64) = (0, 0)
+    /// The bytes that may still be moved.
+    ///
+    /// Large values can leave their new regions as sparse as the old, so moves might never end.
+    private var credit = 0
 
     /// Takes over a log, to whose values the items of `shardCount` shards refer.
     public init(_ log: FlashLog, shardCount: Int) {
         (self.log, self.shardCount) = (log, shardCount)
         regions = Array(repeating: Region(), count: log.regionCount)
         for use in log.uses {
-            let isEmpty = log.emptyRegions.has(use.region)
+            let (isEmpty, size) = (log.emptyRegions.has(use.region), log.size(of: use.region))
             regions[use.region] = Region(
-                start: use.start, liveBytes: isEmpty ? 0 : log.size(of: use.region))
+                start: use.start, liveBytes: isEmpty ? 0 : size, placedBytes: size)
         }
         review()
     }
@@ -61,13 +69,26 @@ public struct FlashSpace: Sendable {
     /// Returns the position for a value, or nil if it would end after `limit`.
     ///
     /// A value lies in adjacent regions, so that one call reads it.
-    public mutating func reserve(_ count: Int, limit: UInt64 = .max) -> UInt64? {
-        guard count > log.rest else {
-            guard log.head + UInt64(count) <= limit else { return nil }
-            log.advance(by: count)
-            return log.head - UInt64(count)
+    public mutating func reserve(_ count: Int, isMoved: Bool = false, limit: UInt64 = .max)
+        -> UInt64?
+    {
+        let head = log.head
+        guard head + UInt64(count) <= limit,
+            let position = count > log.rest ? open(for: count, limit: limit) : head
+        else { return nil }
+        log.advance(by: Int(position + UInt64(count) - log.head))
+        for use in log.uses.reversed() {
+            regions[use.region].placedBytes += count
+            if use.start <= position { break }
         }
-        guard log.head + UInt64(count) <= limit, let (run, usesRest) = cheapestRun(for: count),
+        credit += isMoved ? -Int(log.head - head) : count * Self.creditFactor
+        credit = min(credit, Self.creditRegions * log.regionBytes)
+        return position
+    }
+
+    /// Moves the head to the last of the regions that a value needs, and returns its position.
+    private mutating func open(for count: Int, limit: UInt64) -> UInt64? {
+        guard let (run, usesRest) = cheapestRun(for: count),
             case let position = log.head + UInt64(usesRest ? 0 : log.rest),
             position + UInt64(count) <= limit
         else { return nil }
@@ -75,7 +96,6 @@ public struct FlashSpace: Sendable {
             log.open(region)
             regions[region] = Region(start: log.head, liveBytes: log.size(of: region))
         }
-        log.advance(by: Int(position + UInt64(count) - log.head))
         review()
         return position
     }
@@ -105,9 +125,9 @@ public struct FlashSpace: Sendable {
         return isSparse(number) ? (1, UInt64(region.liveBytes)) : (2, region.start ?? 0)
     }
 
-    /// Returns true if a region is worth compacting, which writes at most 3 bytes for each it frees.
+    /// Returns true if a quarter of a region and of its values is dead, so that it is worth moving.
     private func isSparse(_ number: Int) -> Bool {
-        regions[number].liveBytes * 4 <= log.size(of: number) * 3
+        regions[number].liveBytes * 4 <= min(regions[number].placedBytes, log.size(of: number)) * 3
     }
 
     private var emptyCount: Int { regions.count { $0.liveBytes == 0 } }
@@ -131,13 +151,21 @@ public struct FlashSpace: Sendable {
         (sweep, tally, reports) = (nil, FlashTally(), 0)
         // Moves that free nothing, as on a failing device, are not repeated at once.
         let hasFailed = ended.sources != 0 && ended.sources & log.emptyRegions == 0
-        if emptyCount < Self.reserve, !hasFailed, case let sources = chooseSources(), sources != 0 {
+        let wantsMoves = emptyCount < Self.reserve && credit > 0 && !hasFailed
+        if wantsMoves, case let sources = chooseSources(), sources != 0 {
             beginSweep(moving: sources)
         }
         let liveBytes = usage.reduce(0) { $0 + $1.bytes }
         let isFull = emptyCount == 0 && sweep == nil && liveBytes > log.capacity / 8 * 7
         restEnd = ended.end + UInt64(isFull ? Self.restingRegions * log.regionBytes : 0)
         markRecent()
+    }
+
+    /// Begins a sweep before it is due, if values are written and few regions are empty.
+    ///
+    /// Many values may have died while the head was in one region.
+    public mutating func recount() {
+        if sweep == nil, emptyCount < Self.reserve, log.head > counted { beginSweep(moving: 0) }
     }
 
     /// Begins a sweep if the head is running out of empty regions.
@@ -147,7 +175,7 @@ public struct FlashSpace: Sendable {
     }
 
     private mutating func beginSweep(moving sources: UInt64) {
-        sweepCount += 1
+        (sweepCount, counted) = (sweepCount + 1, log.head)
         sweep = FlashSweep(number: sweepCount, end: log.head, sources: sources)
     }
 

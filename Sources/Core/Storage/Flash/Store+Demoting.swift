@@ -26,6 +26,8 @@ struct FlashTier {
     /// The number of the device's last sweep that the store has begun, and its progress.
     var lastSweep = 0
     var progress: FlashSweepProgress?
+    /// The time from which the last sweep's counts are old.
+    var recountAt = Instant.distantPast
 
     /// The number of spare segments that one round of eviction may need.
     var spares: Int { device == nil ? 1 : 2 }

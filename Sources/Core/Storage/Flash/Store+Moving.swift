@@ -10,6 +10,7 @@ struct FlashSweepProgress {
     static let batchLimit = (count: 1_024, bytes: 1 << 20)
 
     let sweep: FlashSweep
+    let beganAt: Instant
     var cursor = ShardCursor(bucketsPerStep: 256)
     var tally = FlashTally()
     /// The values for the next batch.
@@ -27,9 +28,7 @@ extension Store {
     /// Takes the next step of the device's sweep; false if there is none, or it waits for a batch.
     mutating func stepFlashSweep(at now: Instant) -> Bool {
         guard let device = flash.device else { return false }
-        if flash.progress == nil, let sweep = device.sweep, sweep.number != flash.lastSweep {
-            (flash.progress, flash.lastSweep) = (FlashSweepProgress(sweep: sweep), sweep.number)
-        }
+        if flash.progress == nil { beginFlashSweep(of: device, at: now) }
         guard flash.progress?.isMoving == false, var progress = flash.progress.take() else {
             return false
         }
@@ -40,10 +39,21 @@ extension Store {
         }
         if progress.cursor.isFinished && !progress.isMoving {
             device.report(progress.tally)
+            // Sweeps that only refresh the counts take at most a fiftieth of the time.
+            let took: Interval = progress.sweep.sources == 0 ? now - progress.beganAt : .zero
+            flash.recountAt = now + max(.seconds(1), took * 50)
         } else {
             flash.progress = progress
         }
         return true
+    }
+
+    /// Joins the device's sweep, unless there is none or the store has already reported on it.
+    private mutating func beginFlashSweep(of device: any FlashDevice, at now: Instant) {
+        if now >= flash.recountAt { device.recount() }
+        guard let sweep = device.sweep, sweep.number != flash.lastSweep else { return }
+        flash.progress = FlashSweepProgress(sweep: sweep, beganAt: now)
+        flash.lastSweep = sweep.number
     }
 
     /// Counts or collects the values of the next items, and removes the references to lost ones.

@@ -11,9 +11,11 @@ struct FlashBuffer: @unchecked Sendable {
 
     var space: FlashSpace
     /// The position up to which the log has been written, or has failed to be.
-    var written: UInt64
+    private(set) var written: UInt64
     /// The position after the last write that has failed.
-    var failedEnd: UInt64 = 0
+    private(set) var failedEnd: UInt64 = 0
+    /// The whole blocks from `written` on that the head has skipped, oldest first.
+    private var gaps: [Range<UInt64>] = []
     /// True once the process has given up the file.
     var isClosed = false
     /// The first position that this buffer has held.
@@ -38,11 +40,15 @@ struct FlashBuffer: @unchecked Sendable {
     var backlog: Int { Int(log.head - written) }
 
     /// Adds a value and returns its position; nil if the buffer is full.
-    mutating func append(_ value: UnsafeRawBufferPointer) -> UInt64? {
+    mutating func append(_ value: UnsafeRawBufferPointer, isMoved: Bool) -> UInt64? {
         precondition(value.count <= largestBytes, "the value is too large for the write buffer")
         // Leave room, so that a value which is only partly written is still whole in the buffer.
         let limit = written + UInt64(bytes.count - largestBytes)
-        guard !isClosed, let position = space.reserve(value.count, limit: limit) else { return nil }
+        let blockEnd =
+            (log.head + UInt64(FlashFile.blockBytes - 1)) & ~UInt64(FlashFile.blockBytes - 1)
+        guard !isClosed, let position = space.reserve(value.count, isMoved: isMoved, limit: limit)
+        else { return nil }
+        if blockEnd < position { gaps.append(blockEnd..<position) }
         let (first, rest) = parts(at: position, count: value.count)
         first.copyMemory(from: UnsafeRawBufferPointer(rebasing: value[..<first.count]))
         rest.copyMemory(from: UnsafeRawBufferPointer(rebasing: value[first.count...]))
@@ -77,13 +83,25 @@ struct FlashBuffer: @unchecked Sendable {
     /// Returns the next blocks to write and their offset in the log; nil if none are due.
     ///
     /// Less than a piece is due only below `closed`, a result of ``closeBlock()``. Blocks without
-    /// an offset need no write, because their region has been used again.
+    /// an offset need no write, because they were skipped or their region has been used again.
     func nextPiece(closed: UInt64) -> (blocks: UnsafeRawBufferPointer, offset: Int?)? {
         let due = backlog >= Self.pieceBytes ? Self.pieceBytes : Int(max(closed, written) - written)
         guard due > 0 else { return nil }
-        let (offset, count) = log.extent(from: written)
+        var (offset, count) = log.extent(from: written)
+        if let gap = gaps.first {
+            if gap.contains(written) { offset = nil }
+            count = min(
+                count, Int((gap.contains(written) ? gap.upperBound : gap.lowerBound) - written))
+        }
         let blocks = parts(at: written, count: min(due, count)).first
         return (UnsafeRawBufferPointer(blocks), offset)
+    }
+
+    /// Records that the blocks of ``nextPiece(closed:)`` need no further write.
+    mutating func endWrite(of count: Int, hasFailed: Bool) {
+        written += UInt64(count)
+        if hasFailed { failedEnd = written }
+        gaps.removeAll { $0.upperBound <= written }
     }
 
     /// Returns the memory for a range of the log, before and after the end of the ring.

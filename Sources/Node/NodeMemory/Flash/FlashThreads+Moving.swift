@@ -19,6 +19,8 @@ extension FlashThreads {
 
     package func report(_ tally: FlashTally) { change { $0.space.add(tally) } }
 
+    package func recount() { change { $0.space.recount() } }
+
     package func move(_ batch: [FlashRead]) {
         batches.withLock { $0.append(batch) }
         mover.ring()
@@ -64,7 +66,7 @@ extension FlashThreads {
         // A previous process may have had a higher `-I`.
         guard value.count <= valueBytes.upperBound else { return .unwritten }
         while buffer.withLock({ $0.backlog > Self.movingBacklog }) { usleep(Self.pollMicroseconds) }
-        return value.withUnsafeBytes(add).map(FlashMove.Outcome.written) ?? .unwritten
+        return value.withUnsafeBytes { add($0, isMoved: true) }.map { .written($0) } ?? .unwritten
     }
 
     /// Waits until the device has the moved values, and corrects the outcomes if a write has failed.

@@ -161,7 +161,7 @@ package final class FlashThreads: FlashDevice {
     package var log: FlashLog { buffer.withLock { $0.log } }
 
     package func append(_ value: UnsafeRawBufferPointer) -> UInt64? {
-        guard let position = add(value) else {
+        guard let position = add(value, isMoved: false) else {
             report("is slower than the evictions, so some values are dropped", \.skippedValues)
             return nil
         }
@@ -170,10 +170,10 @@ package final class FlashThreads: FlashDevice {
     }
 
     /// Adds a value to the buffer and returns its position; nil if the buffer is full.
-    func add(_ value: UnsafeRawBufferPointer) -> UInt64? {
+    func add(_ value: UnsafeRawBufferPointer, isMoved: Bool) -> UInt64? {
         let (position, wakes) = change { buffer in
             let (before, piece) = (buffer.backlog, FlashBuffer.pieceBytes)
-            let position = buffer.append(value)
+            let position = buffer.append(value, isMoved: isMoved)
             return (position, before == 0 || before < piece && buffer.backlog >= piece)
         }
         if wakes { writer.ring() }
@@ -196,10 +196,7 @@ package final class FlashThreads: FlashDevice {
             } else if offset != nil {
                 counts.withLock { $0.writtenBytes += UInt64(blocks.count) }
             }
-            buffer.withLock { buffer in
-                buffer.written += UInt64(blocks.count)
-                if code != 0 { buffer.failedEnd = buffer.written }
-            }
+            buffer.withLock { $0.endWrite(of: blocks.count, hasFailed: code != 0) }
         }
     }
 

@@ -54,8 +54,12 @@ final class ClusterFlash: FlashDevice, @unchecked Sendable {
         return known?.head == head
     }
 
-    func append(_ value: UnsafeRawBufferPointer) -> UInt64? {
-        guard !isStalled, let position = space.reserve(value.count) else { return nil }
+    func append(_ value: UnsafeRawBufferPointer) -> UInt64? { add(value, isMoved: false) }
+
+    func add(_ value: UnsafeRawBufferPointer, isMoved: Bool) -> UInt64? {
+        guard !isStalled, let position = space.reserve(value.count, isMoved: isMoved) else {
+            return nil
+        }
         if let offset = log.extent(from: position).offset {
             bytes.replaceSubrange(offset..<offset + value.count, with: value)
         }
@@ -71,6 +75,8 @@ final class ClusterFlash: FlashDevice, @unchecked Sendable {
     func move(_ batch: [FlashRead]) { batches.append(batch) }
 
     func report(_ tally: FlashTally) { space.add(tally) }
+
+    func recount() { space.recount() }
 
     /// Returns what the disk has now at the offset that a read was given when it began.
     func finish(_ read: FlashRead, at offset: Int?) -> FlashResult {

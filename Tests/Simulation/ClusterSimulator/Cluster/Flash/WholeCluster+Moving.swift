@@ -13,7 +13,7 @@ extension WholeCluster {
                 return FlashMove(read, .lost)
             }
             let fails = !isAtPeace && disks.chance(permille: 100)
-            let position = fails ? nil : value.withUnsafeBytes(flash.append)
+            let position = fails ? nil : value.withUnsafeBytes { flash.add($0, isMoved: true) }
             return FlashMove(read, position.map { .written($0) } ?? .unwritten)
         }
         noteFlashLosses(on: address.machine)
