@@ -10,7 +10,7 @@ import Testing
     /// Kiln's own names in `stats` that are computed, or that come from the flash file.
     private static let computed: Set = [
         "kiln_version", "kiln_shards", "kiln_segment_bytes", "kiln_segments", "kiln_gap_bytes",
-        "kiln_flash_skipped", "kiln_flash_errors",
+        "kiln_flash_skipped", "kiln_flash_errors", "kiln_flash_moved_bytes",
     ]
     /// The names in `stats cluster` that are computed, or that come from the control plane.
     private static let computedInCluster: Set = [

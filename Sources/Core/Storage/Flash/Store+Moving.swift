@@ -86,7 +86,7 @@ extension Store {
         guard let log = flash.device?.log else { return }
         for move in moves {
             let (old, mixed) = (move.read.place, mixed(KeyHash(of: move.read.key.span.bytes)))
-            // Commands have ignored an item whose value was lost, so it may have been deleted since.
+            // Commands ignore an item whose value is lost, so it may have been deleted since.
             guard let item = move.read.key.withUnsafeBytes({ locate($0, mixed) }),
                 item.layout.place == old, let regions = log.regions(of: old)
             else { continue }
