@@ -33,7 +33,7 @@ struct FlashLogTests {
         }
     }
 
-    /// Writes values of random sizes, of which a random few stay live, and calls `check` after each.
+    /// Writes values of random sizes, of which a few stay live, and calls `check` after each.
     private func churn(seed: UInt64, _ check: (FlashLog, [FlashPlace], _ file: [UInt64]) -> Void) {
         var random = SeededGenerator(seed: seed)
         var space = FlashSpace(FlashLog(capacity: 630, regionBytes: 40, after: 0), shardCount: 1)

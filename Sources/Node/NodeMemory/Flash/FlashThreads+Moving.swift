@@ -69,7 +69,7 @@ extension FlashThreads {
         return value.withUnsafeBytes { add($0, isMoved: true) }.map { .written($0) } ?? .unwritten
     }
 
-    /// Waits until the device has the moved values, and corrects the outcomes if a write has failed.
+    /// Waits until the device has the moved values, and corrects their outcomes if a write fails.
     private func awaitWrites(of moves: [FlashMove]) -> [FlashMove] {
         let head = closeBlock()
         while buffer.withLock({ $0.written < head }) { usleep(Self.pollMicroseconds) }
