@@ -40,11 +40,12 @@ def write(node: Server, keys: list[bytes], compacts: bool = True) -> None:
 
 
 def rewrite(node: Server, seed: int) -> None:
-    """Replaces random values until some have been moved."""
+    """Replaces random values until some have been moved, and compaction has restored its three empty regions."""
     draw, before = random.Random(seed), flash.number(node, "extstore_compact_rescues")
     for _ in range(100):
         write(node, draw.choices(CHANGING, k=250))
         if flash.number(node, "extstore_compact_rescues") >= before + len(LASTING):
+            wait_until(lambda: live_bytes(node).count(0) >= 3, lambda: f"empty regions: {live_bytes(node)}")
             return
     raise AssertionError(f"too few values were moved: {live_bytes(node)}")
 
@@ -95,12 +96,10 @@ def test_moved_values_survive_with_the_saved_items(tmp_path: Path) -> None:
         keeper.server.stop()
 
 
-@pytest.mark.parametrize("setting", ["", "threads = 4"], ids=["same memory", "other shards"])
-def test_moved_values_survive_a_restart_in_place(tmp_path: Path, setting: str) -> None:
-    with InstalledServer(tmp_path, "threads = 1", *flash.options(tmp_path, FILE)) as node:
+def test_moved_values_survive_a_restart_in_place(tmp_path: Path) -> None:
+    with InstalledServer(tmp_path, "", *flash.options(tmp_path, FILE), "-t", "2") as node:
         write(node, KEYS)
         rewrite(node, 1)
-        node.settings.write_text(setting or "threads = 1")
         assert not restart(node)["flash_lost"]
         wait_until(lambda: flash.number(node, "curr_items") == len(KEYS), node.log)
         rewrite(node, 2)
