@@ -1,4 +1,4 @@
-// The ring buffer in which evicted values wait to be written.
+// The buffer in which evicted values wait to be written.
 internal import Storage
 
 /// The newest part of the log, and the position up to which the file has it.
@@ -8,30 +8,32 @@ internal import Storage
 struct FlashBuffer: @unchecked Sendable {
     /// The size of a write, unless the buffer is being emptied.
     static let pieceBytes = 1 << 20
+    /// The pieces that the buffer may add while the device pauses.
+    private static let extraPieces = 32
 
     var space: FlashSpace
     /// The position up to which the log has been written, or has failed to be.
     private(set) var written: UInt64
     /// The position after the last write that has failed.
     private(set) var failedEnd: UInt64 = 0
-    /// The whole blocks from `written` on that the head has skipped, oldest first.
-    private var gaps: [Range<UInt64>] = []
     /// True once the process has given up the file.
     var isClosed = false
+    /// The whole blocks from `written` on that the head has skipped, oldest first.
+    private var gaps: [Range<UInt64>] = []
     /// The first position that this buffer has held.
     private let start: UInt64
-    /// The size of the largest value, rounded up to whole pieces.
-    private let largestBytes: Int
-    private let bytes: UnsafeMutableRawBufferPointer
+    /// The number of pieces that the largest value takes.
+    private let largestPieces: Int
+    /// Consecutive pieces of the log up to the head, and the position of the first.
+    private var pieces: [UnsafeMutableRawBufferPointer] = []
+    private var piecesStart: UInt64
 
-    /// Creates a buffer with room for four pieces, and for four of the largest values.
     init(_ space: FlashSpace, largestBytes: Int) {
-        let pieces = (largestBytes + Self.pieceBytes - 1) / Self.pieceBytes
-        self.largestBytes = pieces * Self.pieceBytes
-        bytes = FlashFile.allocateBlocks(bytes: 4 * (Self.pieceBytes + self.largestBytes))
+        largestPieces = (largestBytes + Self.pieceBytes - 1) / Self.pieceBytes
         self.space = space
         self.space.closeBlock(of: FlashFile.blockBytes)
         (written, start) = (self.space.log.head, self.space.log.head)
+        piecesStart = start - start % UInt64(Self.pieceBytes)
     }
 
     var log: FlashLog { space.log }
@@ -39,21 +41,51 @@ struct FlashBuffer: @unchecked Sendable {
     /// The bytes that wait to be written.
     var backlog: Int { Int(log.head - written) }
 
+    /// The usual number of pieces: four, and those for four of the largest values.
+    private var keptPieces: Int { 4 + 4 * largestPieces }
+
+    // MARK: Adding values
+
     /// Adds a value and returns its position; nil if the buffer is full.
     mutating func append(_ value: UnsafeRawBufferPointer, isMoved: Bool) -> UInt64? {
-        precondition(value.count <= largestBytes, "the value is too large for the write buffer")
+        precondition(
+            value.count <= largestPieces * Self.pieceBytes,
+            "the value is too large for the write buffer")
         // Leave room, so that a value which is only partly written is still whole in the buffer.
-        let limit = written + UInt64(bytes.count - largestBytes)
-        let blockEnd =
-            (log.head + UInt64(FlashFile.blockBytes - 1)) & ~UInt64(FlashFile.blockBytes - 1)
-        guard !isClosed, let position = space.reserve(value.count, isMoved: isMoved, limit: limit)
+        let room = (keptPieces + Self.extraPieces - largestPieces - 1) * Self.pieceBytes
+        let mask = UInt64(FlashFile.blockBytes - 1)
+        let blockEnd = (log.head + mask) & ~mask
+        guard !isClosed,
+            let position = space.reserve(
+                value.count, isMoved: isMoved, limit: written + UInt64(room))
         else { return nil }
         if blockEnd < position { gaps.append(blockEnd..<position) }
-        let (first, rest) = parts(at: position, count: value.count)
-        first.copyMemory(from: UnsafeRawBufferPointer(rebasing: value[..<first.count]))
-        rest.copyMemory(from: UnsafeRawBufferPointer(rebasing: value[first.count...]))
+        while piecesStart + UInt64(pieces.count * Self.pieceBytes) < log.head {
+            let piece = takeOldestPiece(above: keptPieces - 1) ?? Self.allocatePiece()
+            pieces.append(piece)
+        }
+        forEachPart(at: position, count: value.count) { part, offset in
+            part.copyMemory(from: .init(rebasing: value[offset..<offset + part.count]))
+        }
         return position
     }
+
+    /// Returns a new piece, whose unused bytes reach the file and so must not be old heap contents.
+    private static func allocatePiece() -> UnsafeMutableRawBufferPointer {
+        let piece = FlashFile.allocateBlocks(bytes: pieceBytes)
+        piece.initializeMemory(as: UInt8.self, repeating: 0)
+        return piece
+    }
+
+    /// Removes the oldest of more than `count` pieces, if the file has all of its values.
+    private mutating func takeOldestPiece(above count: Int) -> UnsafeMutableRawBufferPointer? {
+        let valuesEnd = piecesStart + UInt64((1 + largestPieces) * Self.pieceBytes)
+        guard pieces.count > count, valuesEnd <= written else { return nil }
+        piecesStart += UInt64(Self.pieceBytes)
+        return pieces.removeFirst()
+    }
+
+    // MARK: Reading values
 
     /// Where a read finds its value.
     enum Source {
@@ -64,15 +96,17 @@ struct FlashBuffer: @unchecked Sendable {
 
     /// Copies a value to the start of `target` if the buffer has it, and says where it is.
     func find(_ place: FlashPlace, copyingTo target: UnsafeMutableRawBufferPointer) -> Source {
-        guard place.position >= start, place.position + UInt64(bytes.count) >= log.head else {
-            return log.offset(of: place).map(Source.file) ?? .lost
+        guard place.position >= max(start, piecesStart),
+            place.position + UInt64(place.count) <= log.head
+        else { return log.offset(of: place).map(Source.file) ?? .lost }
+        forEachPart(at: place.position, count: place.count) { part, offset in
+            UnsafeMutableRawBufferPointer(rebasing: target[offset...])
+                .copyMemory(from: UnsafeRawBufferPointer(part))
         }
-        let (first, rest) = parts(at: place.position, count: place.count)
-        target.copyMemory(from: UnsafeRawBufferPointer(first))
-        UnsafeMutableRawBufferPointer(rebasing: target[first.count...])
-            .copyMemory(from: UnsafeRawBufferPointer(rest))
         return .copied
     }
+
+    // MARK: Writing
 
     /// Makes everything up to now due, and returns the position after it.
     mutating func closeBlock() -> UInt64 {
@@ -89,12 +123,11 @@ struct FlashBuffer: @unchecked Sendable {
         guard due > 0 else { return nil }
         var (offset, count) = log.extent(from: written)
         if let gap = gaps.first {
-            if gap.contains(written) { offset = nil }
-            count = min(
-                count, Int((gap.contains(written) ? gap.upperBound : gap.lowerBound) - written))
+            let isSkipped = gap.contains(written)
+            if isSkipped { offset = nil }
+            count = min(count, Int((isSkipped ? gap.upperBound : gap.lowerBound) - written))
         }
-        let blocks = parts(at: written, count: min(due, count)).first
-        return (UnsafeRawBufferPointer(blocks), offset)
+        return (UnsafeRawBufferPointer(part(at: written, count: min(due, count))), offset)
     }
 
     /// Records that the blocks of ``nextPiece(closed:)`` need no further write.
@@ -102,13 +135,27 @@ struct FlashBuffer: @unchecked Sendable {
         written += UInt64(count)
         if hasFailed { failedEnd = written }
         gaps.removeAll { $0.upperBound <= written }
+        while let piece = takeOldestPiece(above: keptPieces) { piece.deallocate() }
     }
 
-    /// Returns the memory for a range of the log, before and after the end of the ring.
-    private func parts(at position: UInt64, count: Int)
-        -> (first: UnsafeMutableRawBufferPointer, rest: UnsafeMutableRawBufferPointer)
-    {
-        let first = bytes[Int(position % UInt64(bytes.count))...].prefix(count)
-        return (.init(rebasing: first), .init(rebasing: bytes[..<(count - first.count)]))
+    // MARK: Addresses
+
+    /// Returns the memory for a range of the log, up to the end of its first piece.
+    private func part(at position: UInt64, count: Int) -> UnsafeMutableRawBufferPointer {
+        let (index, lead) = Int(position - piecesStart).quotientAndRemainder(
+            dividingBy: Self.pieceBytes)
+        return .init(rebasing: pieces[index][lead...].prefix(count))
+    }
+
+    /// Calls `body` with each piece's memory for a range of the log, and its offset in that range.
+    private func forEachPart(
+        at position: UInt64, count: Int, _ body: (UnsafeMutableRawBufferPointer, Int) -> Void
+    ) {
+        var offset = 0
+        while offset < count {
+            let part = part(at: position + UInt64(offset), count: count - offset)
+            body(part, offset)
+            offset += part.count
+        }
     }
 }
