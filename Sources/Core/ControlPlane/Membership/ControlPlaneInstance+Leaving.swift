@@ -92,6 +92,11 @@ extension ControlPlaneInstance {
         let overrides = state.operatorOverrides
         // The member would get the keys without their items, which this node's files could keep.
         if overrides.isPaused && settings.stop.lingerMilliseconds > 0 { return nil }
+        // Nothing can be committed once half of the voters have left.
+        let voters = raft.configuration.voters
+        if voters.count(where: { swim.member($0)?.status == .left }) * 2 >= voters.count {
+            return nil
+        }
         guard let topology = state.topology, topology.owns(id),
             otherLiveOwners.allSatisfy({ overrides.isDraining($0.id, bootID: $0.bootID) })
         else { return nil }
