@@ -24,7 +24,9 @@ import Testing
     }
 
     /// Seed 7336 recalls copies during a restart in place, and seed 8807 has a suspicion while the
-    /// cluster forms. In seed 1893, the last owner stops after the only voter has left.
+    /// cluster forms.
+    ///
+    /// In seed 1893, the last owner stops after the only voter has left.
     @Test(arguments: [(7_336, 3), (8_807, 5), (1_893, 5)] as [(UInt64, Int)])
     func rareOrdersOfEventsAreSurvived(seed: UInt64, nodes: Int) {
         let options = SimulationOptions(seed: seed, nodes: nodes, seconds: 60)

@@ -25,7 +25,7 @@ public struct FlashTally: Sendable {
 
 /// The outcome of a request to move a value.
 public struct FlashMove: Sendable {
-    /// What has become of a value.
+    /// The places that have a value after the attempt.
     public enum Outcome: Equatable, Sendable {
         /// The device has the value at this position, too.
         case written(UInt64)
