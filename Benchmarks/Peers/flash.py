@@ -18,11 +18,11 @@ sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
 sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "Tests/Support"))
 from blackbox.disks import can_stall, stalled_flash
 from common.costs import bench, run_load
+from common.flash_loads import EARLY_COMPACTION, LOADS, REWRITTEN_FILES, Load, Writer
 from common.page import show_table, write_page
 from common.report import add_markdown_option, arguments, in_turn, progress
 from common.servers import Server
 from common.targets import Verdict, at_most, conclude
-from Peers.flash_loads import EARLY_COMPACTION, LOADS, REWRITTEN_FILES, Load, Writer
 from Peers.miss_ratio import Workload, popular
 from Peers.traces import CREDITS, TRACES, read_keys, reads
 

@@ -1,4 +1,4 @@
-// Where a value is on flash, and how it is recognized.
+// The location of a value on flash, and its checksum.
 internal import Primitives
 
 /// The location of a value in the log, which the value's item keeps in memory.

@@ -87,7 +87,7 @@ struct FlashBuffer: @unchecked Sendable {
 
     // MARK: Reading values
 
-    /// Where a read finds its value.
+    /// The place from which a read gets its value.
     enum Source {
         case copied, lost
         /// The value is at this offset in the log's part of the file.

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable, Sequence
 from contextlib import ExitStack
 from dataclasses import dataclass
 
-from common.servers import Server
+from .servers import Server
 
 #: About the memory that an item on flash takes with these keys.
 REFERENCE_BYTES = 75
