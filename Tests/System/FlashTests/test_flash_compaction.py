@@ -68,30 +68,19 @@ def test_rewrites_cost_no_value_and_are_counted(tmp_path: Path) -> None:
         assert len(live_bytes(node)) == 64 and sum(live_bytes(node)) >= int(numbers["extstore_objects_used"]) * SIZE
 
 
-def test_moved_values_survive_a_crash(tmp_path: Path, memory_file: Path) -> None:
-    keeper = Keeper(*flash.options(tmp_path, FILE), "--memory-file", str(memory_file))
+@pytest.mark.parametrize("crashes", [True, False], ids=["crash with a memory file", "stop with saved items"])
+def test_moved_values_outlive_their_process(tmp_path: Path, memory_file: Path, crashes: bool) -> None:
+    keeping = ("--memory-file", str(memory_file)) if crashes else ("--save-to", str(tmp_path / "items"))
+    keeper = Keeper(*flash.options(tmp_path, FILE), *keeping)
     try:
         write(keeper.server, KEYS)
         rewrite(keeper.server, 1)
-        keeper.end(signal.SIGKILL)
+        keeper.end(signal.SIGKILL if crashes else signal.SIGTERM)
         keeper.restart()
         wait_until(lambda: flash.number(keeper.server, "curr_items") == len(KEYS), keeper.server.log)
         rewrite(keeper.server, 2)
-        assert flash.missing(keeper.server, LASTING, SIZE) == []
-    finally:
-        keeper.server.stop()
-
-
-def test_moved_values_survive_with_the_saved_items(tmp_path: Path) -> None:
-    keeper = Keeper(*flash.options(tmp_path, FILE), "--save-to", str(tmp_path / "items"))
-    try:
-        write(keeper.server, KEYS)
-        rewrite(keeper.server, 1)
-        keeper.end(signal.SIGTERM)
-        keeper.restart()
-        wait_until(lambda: flash.number(keeper.server, "curr_items") == len(KEYS), keeper.server.log)
-        rewrite(keeper.server, 2)
-        assert flash.missing(keeper.server, KEYS, SIZE) == []
+        # A crash loses the newly evicted values in the write buffer.
+        assert flash.missing(keeper.server, LASTING if crashes else KEYS, SIZE) == []
     finally:
         keeper.server.stop()
 
