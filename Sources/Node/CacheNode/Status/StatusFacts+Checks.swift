@@ -97,21 +97,6 @@ extension StatusFacts {
         ]
     }
 
-    /// The warning about backed-up keys that are not protected, if there are any.
-    private var backups: StatusCheck? {
-        guard let protection = cluster?.problems.protection, !protection.isComplete,
-            reasonNotReady == nil
-        else { return nil }
-        let share = Self.percent(min(protection.share, 0.99))
-        let finding = "Only \(share) of the backed-up keys are protected."
-        guard protection.owners.allSatisfy({ $0.node != nil }) else {
-            return .warning(finding, "Backups need a second node that owns keys.")
-        }
-        return .warning(
-            finding, "The others are moving or being copied. Stop no node until that is done.",
-            run: "backup --wait")
-    }
-
     /// Says whether clients can read stale values.
     var freshness: StatusCheck {
         guard let warning = cluster?.problems.unprotectedKeys else {
@@ -206,20 +191,20 @@ extension StatusFacts {
             ? [] : [.warning("\(finding) \(Self.names(concerned)).", advice, run: command)]
     }
 
-    private static func names(_ nodes: [Node]) -> String {
+    static func names(_ nodes: [Node]) -> String {
         let names = nodes.map(\.name).sorted()
         return names.prefix(5).joined(separator: ", ")
             + (names.count > 5 ? " and \(names.count - 5) more" : "")
     }
 
-    private static func sentence(_ text: String) -> String {
+    static func sentence(_ text: String) -> String {
         text.prefix(1).uppercased() + text.dropFirst() + "."
     }
 
-    private static func percent(_ share: Double) -> String { "\(Int((share * 100).rounded())) %" }
+    static func percent(_ share: Double) -> String { "\(Int((share * 100).rounded())) %" }
 
     /// Returns a word as a shell must be given it.
-    private static func quoted(_ word: String) -> String {
+    static func quoted(_ word: String) -> String {
         let isPlain = word.allSatisfy {
             $0.isASCII && ($0.isLetter || $0.isNumber || "%:._-/".contains($0))
         }
