@@ -153,7 +153,11 @@ def test_it_updates_live_and_shows_a_hot_key_at_once(trio: Cluster, page: Page, 
         promoted = time.monotonic()
         wait_until(lambda: key_rows(page).get(key) == "hot", "the page shows it", 10)
         assert time.monotonic() - promoted < timing.pick(idle=2, loaded=10)
-        assert "hot" in (text(page, "#more") or "")
+        # The readers run as fast as they can, so the owner's may get far enough ahead for a warning.
+        wait_until(
+            lambda: re.search(r"(key is|keys are) hot\.|One hot key gives", (text(page, "#health") or "").replace("No key", "")),
+            "the banner reports the hot key",
+        )
         # Rates move from second to second.
         shown = {text(page, "#charts figure b")}
         wait_until(lambda: shown.add(text(page, "#charts figure b")) or len(shown) > 3, "figures change")
