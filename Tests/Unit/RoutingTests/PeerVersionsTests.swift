@@ -28,7 +28,7 @@ private let (latest, next) = (PeerVersions.latest, PeerVersions.latest + 1)
         #expect(
             PeerVersions.objection(to: hello(next, next + 1))
                 == "it supports versions \(next) to \(next + 1) of the peer protocol,"
-                + " but this node supports version \(latest)")
+                + " but this node supports versions 18 to \(latest)")
         #expect(PeerVersions.objection(to: hello(3, 0)).hasPrefix("it supports version 3 of"))
         #expect(PeerVersions.objection(to: hello(4, 14)).hasSuffix("to Kiln 0.3.0 first"))
     }

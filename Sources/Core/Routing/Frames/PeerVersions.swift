@@ -11,8 +11,10 @@ public enum PeerVersions {
     public static let oldest: UInt16 = 18
     /// The release that introduced ``oldest``, and that still serves with the ones before it.
     public static let oldestRelease = "0.3.0"
+    /// The version with backups that last while keys move, and with IDs for forwarded writes.
+    public static let lastingBackups: UInt16 = 19
     /// The newest version that this release supports; each new message gets a named number here.
-    public static let latest = oldest
+    public static let latest = lastingBackups
 
     /// Negotiates the version to use with the sender of `hello`.
     ///
