@@ -323,12 +323,22 @@ public struct PromotionPolicy: Sendable {
     func reason(_ key: HotKeyWindow.Key, _ index: Int) -> String {
         var text =
             "heat \(percent(tracked[index].heat)), \(Int(key.rates.operations)) ops/s,"
-            + " \(Int(key.rates.bytes)) B/s, writes \(percent(key.rates.writeShare))"
+            + " \(size(key.rates.bytes))/s, writes \(percent(key.rates.writeShare))"
         if let rule = rules.rule(for: key.key), rule.policy == .always {
             text += ", always copied by the policy for \(rule.shownPrefix)*"
         }
-        if tracked[index].flaps > 0 { text += ", flapped \(tracked[index].flaps) times" }
+        let flaps = tracked[index].flaps
+        if flaps > 0 { text += flaps == 1 ? ", flapped once" : ", flapped \(flaps) times" }
         return text
+    }
+
+    /// Formats bytes in the largest unit that leaves at least two digits.
+    private func size(_ bytes: Double) -> String {
+        for (shift, unit) in [(30, "GiB"), (20, "MiB"), (10, "KiB")] {
+            let count = bytes / Double(Int(1) << shift)
+            if count >= 10 { return "\(Int(count.rounded())) \(unit)" }
+        }
+        return "\(Int(bytes)) B"
     }
 
     private func percent(_ share: Double) -> String {

@@ -302,8 +302,10 @@ struct PromotionPolicyTests {
         for _ in 0..<2 { harness.show(share: 0.1, writes: 0.01) }
         #expect(
             harness.decisions.last?.reason
-                == "heat 40.0 %, 10000 ops/s, 1000000 B/s, writes 1.0 %")
+                == "heat 40.0 %, 10000 ops/s, 977 KiB/s, writes 1.0 %")
         harness.show(seconds: 30, share: 0)
         #expect(harness.decisions.last?.reason.hasPrefix("below 40.0 % of the thresholds") == true)
+        for _ in 0..<2 { harness.show(share: 0.1) }
+        #expect(harness.decisions.last?.reason.hasSuffix(", flapped once") == true)
     }
 }

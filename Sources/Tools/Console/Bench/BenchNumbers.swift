@@ -73,3 +73,6 @@ func byteText(_ bytes: Double) -> String { byteText(UInt64(max(0, bytes))) }
 func counted(_ count: Int, _ noun: String) -> String {
     count == 1 ? "1 \(noun)" : "\(count) \(noun)s"
 }
+
+/// Returns `once` or `2 times`.
+func timesText(_ count: some BinaryInteger) -> String { count == 1 ? "once" : "\(count) times" }

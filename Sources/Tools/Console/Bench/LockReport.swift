@@ -20,7 +20,7 @@ extension LockScenario.Result: BenchResult {
         if timeouts > 0 { text += "\(timeouts) lock requests timed out\n" }
         if violations > 0 {
             text +=
-                "VIOLATED \(violations) times: a lock had two holders, or its fencing token"
+                "VIOLATED \(timesText(violations)): a lock had two holders, or its fencing token"
                 + " did not increase\n"
         }
         if failedClients > 0 {

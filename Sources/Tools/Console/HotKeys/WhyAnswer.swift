@@ -88,7 +88,7 @@ struct WhyAnswer: ClusterAnswer {
         let near: Near?
 
         func lines(around traffic: Traffic) -> [(name: String, value: String)] {
-            let flapped = flaps > 0 ? ", flapped \(flaps) times" : ""
+            let flapped = flaps > 0 ? ", flapped \(timesText(flaps))" : ""
             var lines = [
                 ("key", printable(listed(key))), ("owner", printable(owner)),
                 ("state", state + flapped),
