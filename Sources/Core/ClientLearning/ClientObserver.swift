@@ -85,7 +85,9 @@ public struct ClientObserver: Sendable {
             verdict = policy.decide(proposal, fresh, cluster, at: now)
         } else if model.keys.count > 0 {
             let state: FollowState = model.seesOneMember ? .oneNode : .noRule
-            verdict = FollowPolicy.Verdict(state: model.hasSearched ? state : .learning)
+            // The last search can be half a minute old, but the rates are current.
+            let isKnown = model.hasSearched && !(model.seesOneMember && busyMembers > 1)
+            verdict = FollowPolicy.Verdict(state: isKnown ? state : .learning)
         } else {
             verdict = FollowPolicy.Verdict(state: .noTraffic)
         }
@@ -93,6 +95,12 @@ public struct ClientObserver: Sendable {
         let adoption = verdict.state == .adopting ? model.proposal : nil
         let found = decideRouting(round, homes: homes, cluster, at: now)
         return Outcome(report: report(cluster, at: now), adoption: adoption, routing: found)
+    }
+
+    /// The number of members that now get more than a twentieth of the busiest one's requests.
+    private var busyMembers: Int {
+        let highest = latest.map { $0.sample.keyRate }.max() ?? 0
+        return latest.count { $0.sample.keyRate > highest / 20 }
     }
 
     /// Notes where a round's keys have arrived, and returns a new verdict on the clients' routing.

@@ -37,6 +37,17 @@ import Testing
         #expect(cluster.adoptions == 1)
     }
 
+    @Test func clientsThatSpreadOutAreNoLongerSaidToAskOneNode() {
+        var cluster = cluster(servers: [1], keys: 50_000)
+        cluster.run(seconds: 45)
+        #expect(cluster.report.state == .oneNode)
+        cluster.clients = [GeneratedClient(.anyNode, servers: [0, 1, 2])]
+        cluster.run(seconds: 2)
+        #expect(cluster.report.state == .learning)
+        cluster.run(seconds: 35)
+        #expect(cluster.report.state == .noRule)
+    }
+
     @Test func crossingsAreTenMinutesApartButHomesChangeAtOnce() {
         var cluster = cluster(nodes: 4)
         cluster.run(seconds: 40)
