@@ -56,11 +56,15 @@ def test_it_stays_for_a_person_and_keeps_what_they_type_from_the_shell() -> None
             while select.select([terminal], [], [], 1)[0]:
                 said += os.read(terminal, 65536)
             assert b"Stopping" not in said
-            survivors = said.partition(b"have survived their node")[2].partition(b"The node restarts")[0]
+            survivors = said.partition(b"Killing")[2].partition(b"The node restarts")[0]
             assert b"logged in" in survivors and b"\n42\r" in survivors
             assert b"the key is in shared memory" in said and b'next read returns "sale is over"' in said
             os.write(terminal, b"typed\n")
-            assert b"left: <>" in read_until(terminal, b"the end")
+            story, _, rest = (said + read_until(terminal, b"the end")).partition(b"left: ")
+            assert rest.startswith(b"<>")
+            summary = story.partition(b"The demo has shown:")[2].strip().splitlines()
+            assert len(summary) == 6 and all(line.startswith(b"- ") and b"NOT" not in line for line in summary)
+            assert len(story.splitlines()) <= 48, "it fits two screens"
         finally:
             # Hangs up, which ends what still runs.
             os.close(terminal)

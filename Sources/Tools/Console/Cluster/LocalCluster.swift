@@ -152,7 +152,7 @@ public final class LocalCluster {
     public func nearPath(_ number: Int) -> String { "\(directory)/near-\(number).sock" }
 
     /// Returns the arguments that start a near node with `mebibytes` of shared memory.
-    func nearWords(_ number: Int, mebibytes: Int) -> [String] {
+    private func nearWords(_ number: Int, mebibytes: Int) -> [String] {
         let peer = nodes.keys.min().flatMap { peerPorts[$0] } ?? 0
         return [
             "near", "--join", "127.0.0.1:\(peer)", "-s", nearPath(number), "--node-name",
@@ -273,17 +273,27 @@ public final class LocalCluster {
         }.joined(separator: " ")
     }
 
-    /// Prints a command as a user would type it, and runs it.
-    func show(_ words: [String], asking number: Int) throws(ConsoleError) {
-        let whole = words + ["--server", address(number)]
+    /// Prints a command as a user would type it, runs it, and returns its output.
+    ///
+    /// The output is printed too; with `isQuiet`, only if the command fails.
+    @discardableResult
+    func show(
+        _ words: [String], asking number: Int, isQuiet: Bool = false
+    ) throws(ConsoleError) -> String {
+        let (whole, file) = (words + ["--server", address(number)], "\(directory)/output")
         try Terminal.write("$ \(Self.typed(whole))\n")
-        finish(try begin(whole, isShown: true))
+        unlink(file)
+        let hasSucceeded = finish(try begin(whole, output: file))
+        let lines = (readSmallFile(file) ?? "").split(whereSeparator: \.isNewline)
+        let output = lines.joined(separator: "\n")
+        if !isQuiet || !hasSucceeded { try Terminal.write(output + "\n") }
+        return output
     }
 
     /// Starts another instance of this program with the arguments `words`.
-    func begin(_ words: [String], isShown: Bool = false) throws(ConsoleError) -> pid_t {
+    func begin(_ words: [String], output: String = "/dev/null") throws(ConsoleError) -> pid_t {
         let load = try ProcessSupervisor.start { () throws(ConsoleError) in
-            try spawn(words, output: isShown ? nil : "/dev/null")
+            try spawn(words, output: output)
         }
         loads.append(load)
         return load
@@ -295,12 +305,14 @@ public final class LocalCluster {
         finish(process)
     }
 
-    /// Waits for a child process to exit, and reaps it.
-    func finish(_ process: pid_t) {
+    /// Waits for a child process to exit, and reaps it; returns true if it has succeeded.
+    @discardableResult
+    func finish(_ process: pid_t) -> Bool {
         var status: Int32 = 0
         while waitpid(process, &status, 0) < 0, errno == EINTR {}
         ProcessSupervisor.remove(process)
         loads.removeAll { $0 == process }
+        return status == 0
     }
 
     /// Starts a user's command without waiting for it; its output goes to standard error.

@@ -12,48 +12,44 @@ public struct Demo {
         try Demo(cluster: cluster, seconds: seconds).tell()
     }
 
+    /// Runs the steps, each of which returns what it has found, and ends with those findings.
     private func tell() throws(ConsoleError) {
-        try say("Starting three nodes on free ports; the second and third join the first.")
-        for number in 1...3 { try cluster.start(number) }
-        let formed = try cluster.awaitRing(of: 3, asking: 1)
-        try say("The cluster formed in \(milliseconds(formed)). Any node serves any key:")
-        try cluster.show(["members"], asking: 2)
-        try cluster.show(["set", "greeting", "hello from kiln"], asking: 1)
-        try cluster.show(["get", "greeting"], asking: 3)
-        try cluster.show(["ring", "locate", "greeting"], asking: 2)
-        try say("Meanwhile you can watch, in a browser or in another terminal:")
-        try sayWhereToLook(asking: 1)
-
-        try tellOfCelebrity()
-        let other = try tellOfDeath()
-        try say("What happened, as node \(other) saw it:")
-        try cluster.show(["events", "--kind", "member", "--kind", "leader"], asking: other)
-        try NearDemo(cluster: cluster).tell(writing: other)
+        var findings = [try tellOfCluster(), try tellOfCelebrity()]
+        let victim = try cluster.leader()
+        let other = victim == 1 ? 2 : 1
+        findings += try tellOfDeath(of: victim, asking: other)
+        findings += try NearDemo(cluster: cluster).tell(writing: other)
         try stay(asking: other)
-        try say("Stopping everything.")
+        try say("Stopping everything. The demo has shown:")
+        for finding in findings { try Terminal.write("- \(finding)\n") }
+    }
+
+    private func tellOfCluster() throws(ConsoleError) -> String {
+        try Terminal.write("Starting three nodes. Watch them in a browser or another terminal:\n")
+        for number in 1...3 { try cluster.start(number) }
+        try cluster.awaitRing(of: 3, asking: 1)
+        try sayWhereToLook(asking: 2)
+        let greeting = "hello from kiln"
+        try cluster.show(["set", "greeting", greeting], asking: 1, isQuiet: true)
+        let isRead = try cluster.show(["get", "greeting", "--raw"], asking: 3) == greeting
+        return "A key that was written through n1 was \(isRead ? "read" : "NOT read") through n3."
     }
 
     // MARK: A hot key
 
-    private func tellOfCelebrity() throws(ConsoleError) {
+    private func tellOfCelebrity() throws(ConsoleError) -> String {
         // Store all keys before the load starts.
         cluster.finish(try cluster.begin(crowdWords("--load", "--requests", "1")))
         let beginning = LocalCluster.now
-        let crowd = try cluster.begin(crowdWords("--time", "\(Self.staySeconds)"))
+        let crowd = try cluster.begin(crowdWords("--time", "\(Int(Self.staySeconds) + seconds)"))
         let copied = try cluster.awaitCopies(asking: 1, since: beginning)
-        try say(
-            "A load starts, with 60 % of its requests for a single key on a single node."
-                + " After \(milliseconds(copied)) all three nodes serve that key:")
-        sleep(UInt32(Self.settlingSeconds))
-        try cluster.show(["hotkeys", "-n", "3"], asking: 1)
+        try say("A load starts, with 60 % of its requests for one key, which Kiln copies:")
+        sleep(UInt32(max(seconds, Self.settlingSeconds)))
         if let key = try cluster.hottestKey(asking: 1) {
-            try Terminal.write("\n" + readers(of: key).text(styled: Terminal.isStyled))
-            try say("Writes invalidate copies, so none is stale. Here is why the key was copied:")
-            try cluster.show(["why", key.key], asking: 2)
+            try Terminal.write(readers(of: key).text(styled: Terminal.isStyled))
         }
         cluster.interrupt(crowd)
-        try say("Throughput and latency as the clients see them:")
-        cluster.finish(try cluster.begin(crowdWords("--time", "\(seconds)"), isShown: true))
+        return "All three nodes served a hot key \(milliseconds(copied)) after its load began."
     }
 
     /// The seconds to wait after the hot key is replicated, so that the rates shown do not include
@@ -76,32 +72,27 @@ public struct Demo {
 
     // MARK: Failure and recovery
 
-    /// Kills and restarts the leader under load; returns the number of a node that was not killed.
-    private func tellOfDeath() throws(ConsoleError) -> Int {
-        let victim = try cluster.leader()
-        let other = victim == 1 ? 2 : 1
+    /// Kills and restarts the leader under load.
+    private func tellOfDeath(of victim: Int, asking other: Int) throws(ConsoleError) -> [String] {
         let (session, counter) = try backUpKeys(of: victim, asking: other)
-        try say("Killing node \(victim), the leader, with kill -9 under the same load:")
+        try say("Killing n\(victim), the leader, with kill -9 under load:")
         let crowd = try cluster.begin(crowdWords(asking: [other], "--time", "\(seconds)"))
         let beginning = LocalCluster.now
         cluster.kill(victim)
         let taken = try cluster.awaitWrites(asking: other, since: beginning)
-        try say(
-            "Every key can be written again \(milliseconds(taken)) after the kill. The other"
-                + " nodes waited for the dead node's serve lease to expire, so that no client"
-                + " could read a stale value from it.")
-        try cluster.show(["members"], asking: other)
-        try say("The session and the counter have survived their node:")
-        try cluster.show(["get", session], asking: other)
-        try cluster.show(["send", "incr \(counter) 1"], asking: other)
+        let values = [
+            try cluster.show(["get", session, "--raw"], asking: other),
+            try cluster.show(["send", "incr \(counter) 1"], asking: other),
+        ]
         cluster.finish(crowd)
-
-        try say("The node restarts with an empty cache and takes back its share of the keys:")
+        try Terminal.write("The node restarts, and takes back its share of the keys.\n")
         try cluster.start(victim)
-        let back = try cluster.awaitRing(of: 3, asking: other)
-        try say("All three nodes own keys again after \(milliseconds(back)).")
-        cluster.finish(try cluster.begin(crowdWords("--time", "\(seconds)"), isShown: true))
-        return other
+        try cluster.awaitRing(of: 3, asking: other)
+        let outcome = values == ["logged in", "42"] ? "survived" : "did NOT both survive"
+        return [
+            "Writes succeeded again \(milliseconds(taken)) after the leader was killed.",
+            "A backed-up session and counter \(outcome) their node.",
+        ]
     }
 
     /// Stores a backed-up session and counter on node `owner`, and returns their keys.
@@ -110,11 +101,11 @@ public struct Demo {
     ) throws(ConsoleError) -> (session: String, counter: String) {
         let session = try cluster.key(beginning: "session:", ownedBy: owner)
         let counter = try cluster.key(beginning: "visits:", ownedBy: owner)
-        try say("Chosen keys can have a backup. Node \(owner) owns this session and this counter:")
-        try cluster.show(["backup", "session:*", "visits:*", "--wait"], asking: number)
-        try cluster.show(["set", session, "logged in"], asking: number)
-        try cluster.show(["set", counter, "40"], asking: number)
-        try cluster.show(["send", "incr \(counter) 1"], asking: number)
+        try say("Chosen keys can have a backup. n\(owner) owns this session and this counter:")
+        try cluster.show(
+            ["backup", "session:*", "visits:*", "--wait"], asking: number, isQuiet: true)
+        try cluster.show(["set", session, "logged in"], asking: number, isQuiet: true)
+        try cluster.show(["set", counter, "41"], asking: number, isQuiet: true)
         return (session, counter)
     }
 
@@ -147,9 +138,7 @@ public struct Demo {
         let crowd = try cluster.begin(crowdWords("--time", "\(Self.staySeconds)"))
         // Discard earlier key presses, so that they do not end the pause.
         tcflush(STDIN_FILENO, TCIFLUSH)
-        try say(
-            "The load is running again. The nodes stay up for \(Self.staySeconds) seconds, or"
-                + " until you press Enter:")
+        try say("The nodes stay up under load for \(Self.staySeconds) s, or until you press Enter:")
         try sayWhereToLook(asking: number)
         var keyboard = pollfd(fd: STDIN_FILENO, events: Int16(POLLIN), revents: 0)
         poll(&keyboard, 1, Self.staySeconds * 1_000)

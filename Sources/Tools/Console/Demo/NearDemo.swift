@@ -10,25 +10,28 @@ struct NearDemo {
     private static let (networkReads, memoryReads) = (201, 100_000)
 
     /// Starts a near node, which keeps running, and reads through it while node `number` writes.
-    func tell(writing number: Int) throws(ConsoleError) {
-        let typed = LocalCluster.typed(cluster.nearWords(1, mebibytes: 8))
-        try Terminal.write("\nA near node runs on an application's machine:\n$ \(typed)\n")
+    ///
+    /// - Returns: The findings, for the demo's summary.
+    func tell(writing number: Int) throws(ConsoleError) -> [String] {
+        try Terminal.write("\nA near node (kiln near) lets a program read from shared memory:\n")
         try cluster.startNear(1, mebibytes: 8)
         try cluster.awaitBalance(asking: number)
-        try cluster.show(["set", Self.key, "sale ends today"], asking: number)
+        try cluster.show(["set", Self.key, "sale ends today"], asking: number, isQuiet: true)
         let client = try near { () throws(LoadError) in try NearClient(path: cluster.nearPath(1)) }
         let reads = try near { () throws(LoadError) in try client.awaitCopy(Self.key) }
-        var table = Table(["READ FROM", ">TIME"])
-        table.append(["the cluster, over TCP", duration(nanoseconds: try timeNetwork(number))])
-        table.append(["shared memory", duration(nanoseconds: try timeMemory(client))])
-        try Terminal.write(
-            "\nAfter \(counted(reads, "read")) through the near node,"
-                + " the key is in shared memory:\n" + table.text(styled: Terminal.isStyled)
-                + "\nA write through any node removes it from there before it is acknowledged:\n")
-        try cluster.show(["set", Self.key, "sale is over"], asking: number)
+        try Terminal.write("After \(counted(reads, "read")), the key is in shared memory.\n")
+        let network = duration(nanoseconds: try timeNetwork(number))
+        let memory = duration(nanoseconds: try timeMemory(client))
+        let update = "sale is over"
+        try cluster.show(["set", Self.key, update], asking: number, isQuiet: true)
         let value = try near { () throws(LoadError) in try client.read(Self.key) }
         let shown = value.map { "\"\(printable($0))\"" } ?? "a miss"
         try Terminal.write("The program's next read returns \(shown).\n")
+        let outcome = value == Array(update.utf8) ? "returned" : "did NOT return"
+        return [
+            "A read took \(memory) from shared memory, and \(network) over TCP.",
+            "After a write through another node, the next read \(outcome) the new value.",
+        ]
     }
 
     /// Returns the median nanoseconds of a read from a cluster node.
