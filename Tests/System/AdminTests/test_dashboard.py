@@ -87,8 +87,8 @@ def test_it_shows_the_flash_file(tmp_path: Path) -> None:
         assert text(page, "#flash").startswith(f"Flash on this node: {figures['items']} items, ")
 
 
-def test_hot_keys_come_first(page: Page) -> None:
-    parts = ["#health", "#hotkeys", "#charts", "#nodes", "#events"]
+def test_the_nodes_follow_the_banner(page: Page) -> None:
+    parts = ["#health", "#nodes-title", "#hotkeys", "#charts", "#events"]
     tops = page.run(f"{parts}.map(part => document.querySelector(part).offsetTop)")
     assert tops == sorted(tops) and tops[1] < 250
 
