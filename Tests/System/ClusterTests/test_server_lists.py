@@ -15,6 +15,7 @@ from pymemcache.client.rendezvous import RendezvousHash
 
 from blackbox.certificates import tls_options
 from blackbox.cluster import Cluster, Node, run_kiln
+from blackbox.restarting import InstalledCluster, restart
 from blackbox.servers import kiln_binary
 from blackbox.waiting import wait_until
 from test_after_outage import ListedCluster, stop
@@ -123,6 +124,20 @@ def test_a_restart_reports_the_items_that_its_address_hides(authority, identity)
         assert run_kiln(*command, timeout=120).stdout.split()[-2:] == ["items", "kept"], "an earlier bound counts"
         cluster.await_ring(3)
         assert found(cluster, unknown_hash, own) == own
+
+
+def test_a_late_restart_reports_the_items_that_its_address_will_hide(tmp_path):
+    script = tmp_path / "late"
+    script.write_text(f'#!/bin/bash\n[ -z "$_KILN_HANDOVER" ] || sleep 2\nexec "{kiln_binary().resolve()}" "$@"\n')
+    script.chmod(0o755)
+    with InstalledCluster([1, 1, 1]) as cluster:
+        read_until(cluster, unknown_hash, routing="by-key", state="no-rule")
+        store(cluster, unknown_hash)
+        cluster.nodes[VICTIM].install(script)
+        report = restart(cluster.nodes[VICTIM])
+        cluster.await_ring(3)
+        assert not found(cluster, unknown_hash, [key for key in KEYS if unknown_hash(key) == VICTIM])
+        assert (report["late"], report["items"]) == (True, "lost")
 
 
 def test_a_rolling_reboot_behind_a_balancer_keeps_the_items():

@@ -59,7 +59,10 @@ struct ClusterRestart {
         let own = cluster.member
         let listed = topology.members.first { $0.id == own.id && $0.bootID == cluster.bootID }
         guard listed?.restartedInPlace != true else { return false }
-        return AddressKeys(of: own, in: topology).areForgotten
+        let keys = AddressKeys(of: own, in: topology)
+        // A late heir reports before it is admitted, when its address may have no bound yet.
+        let willHide = listed == nil && keys.mayBeListed && cluster.restart.wouldHide
+        return keys.areForgotten || willHide
             || cluster.restart.isNew(epoch: topology.addressBounds.epoch(of: own.id))
     }
 }

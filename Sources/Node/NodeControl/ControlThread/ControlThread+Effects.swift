@@ -24,6 +24,7 @@ extension ControlThread {
         case .sendStream(let message, let address): sendStream(message, to: address)
         case .install(let news):
             cluster.restart.note(news.topology.ring.afterOutage)
+            cluster.restart.note(instance.state.addresses.routing)
             if let next = tables.add(news) { installOnLoops(next) }
         case .leaseChanged(let lease):
             exchangeRestrictions()
