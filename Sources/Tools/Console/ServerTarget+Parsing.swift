@@ -34,7 +34,8 @@ extension ServerTarget {
         }
         let parts = text.split(separator: ":", omittingEmptySubsequences: false)
         switch parts.count {
-        case 1: return (text, defaultPort)
+        // The resolver would take a port without a host for an IPv4 address.
+        case 1: return portNumber(text[...]) == nil ? (text, defaultPort) : nil
         case 2:
             guard let port = portNumber(parts[1]) else { return nil }
             return (String(parts[0]), port)

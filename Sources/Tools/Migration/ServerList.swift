@@ -33,7 +33,7 @@ public struct ServerList: Equatable, Sendable {
             throw Problem(
                 description: "--from takes no login: use --from-user and --from-password-file")
         }
-        for part in text.split(whereSeparator: Self.isSeparator) {
+        for part in Self.joiningPairs(text).split(whereSeparator: Self.isSeparator) {
             var mayBeAlias = false
             for word in part.split(whereSeparator: \.isWhitespace).map(Self.unquoted) {
                 // twemproxy writes `- HOST:PORT:WEIGHT ALIAS`.
@@ -41,6 +41,12 @@ public struct ServerList: Equatable, Sendable {
                 if mayBeAlias && !word.contains(":") && !word.hasPrefix("/") {
                     mayBeAlias = false
                     continue
+                }
+                // The resolver would take a number for an IPv4 address.
+                guard !word.allSatisfy(\.isNumber) else {
+                    throw Problem(
+                        description: "\(word) in --from is a number, not a server: "
+                            + Self.rightForm)
                 }
                 guard let (address, hasWeight) = Self.entry(word) else {
                     let entry = printable(String(word))
@@ -51,6 +57,36 @@ public struct ServerList: Equatable, Sendable {
                 mayBeAlias = hasWeight
             }
         }
+    }
+
+    /// Rewrites each `['host', port]` or `('host', port, weight)` as `'host:port'`.
+    private static func joiningPairs(_ text: String) -> String {
+        var rest = text.replacing("array(", with: "(").replacing("array (", with: "(")[...]
+        var result = ""
+        while let character = rest.popFirst() {
+            if "[(".contains(character), let (server, end) = pair(startOf: rest) {
+                result += "'\(server)'"
+                rest = rest[end...].dropFirst()
+            } else {
+                result.append(character)
+            }
+        }
+        return result
+    }
+
+    /// Reads a quoted host and its port, and returns them with the index of the closing bracket.
+    private static func pair(startOf text: Substring) -> (String, Substring.Index)? {
+        guard let comma = text.firstIndex(of: ","),
+            let end = text[comma...].firstIndex(where: "])".contains)
+        else { return nil }
+        let words = text[..<end].split { $0 == "," || $0.isWhitespace }
+        guard (2...3).contains(words.count), words[0].hasPrefix("'") || words[0].hasPrefix("\""),
+            words.dropFirst().allSatisfy({ UInt(unquoted($0)) != nil })
+        else { return nil }
+        let host = unquoted(words[0])
+        var bytes = in6_addr()
+        let isIPv6 = inet_pton(AF_INET6, String(host), &bytes) == 1
+        return ("\(isIPv6 ? "[\(host)]" : String(host)):\(unquoted(words[1]))", end)
     }
 
     private static func isSeparator(_ character: Character) -> Bool {

@@ -1,4 +1,6 @@
+import Console
 import Testing
+import ToolClient
 
 @testable import Migration
 
@@ -10,6 +12,9 @@ import Testing
         ("tcp://a:1?persistent=1&weight=2, tcp://b:2", "a:1 b:2"),
         ("['a:1', \"b:2\"]", "a:1 b:2"), ("[ '[::1]:1', ]", "[::1]:1"), ("'a:1,b:2'", "a:1 b:2"),
         ("- a:1:1 first\n- b:2:1 second", "a:1 b:2"), ("a:1:1,b", "a:1 b:11211"),
+        ("[['a', 1]]", "a:1"), ("[ ['a', 1, 50],\n ['::1', '2'], ]", "a:1 [::1]:2"),
+        ("array(array('/run/a', 0), array(\"b\", 2))", "/run/a b:2"),
+        ("[('a:1', 5), ('[::1]', 2)]", "a:1 [::1]:2"), ("- a:1:1 7", "a:1"),
         ("--SERVER=a:1/?2 --SERVER=b", "a:1 b:11211"),
         (
             "/run/a@b,unix:/run/c,unix:///run/d:0,memcached:///run/e",
@@ -24,12 +29,17 @@ import Testing
     @Test(arguments: [
         "redis://a:1", "a:1:x", "a:1:2:3", "a:0", "a=1", "[a:1,b:2]", "memcached:?host[a]&host[b]",
         "memcached://a?host[b]", "memcached://bob:secret@a", "bob:se,cret@a",
+        "127.0.0.1 11211", "a,11211", "[['a', 70000]]",
     ])
     func anythingElseIsRefusedWithoutShowingAPassword(text: String) {
         let problem = #expect(throws: ServerList.Problem.self) { try ServerList(text) }
         let message = problem?.description ?? ""
         #expect(message.contains(text.contains("@") ? "--from-user" : "HOST:PORT,HOST:PORT"))
         #expect(!message.contains("bob"))
+    }
+
+    @Test func aPortAloneIsNoServerOfOtherCommandsEither() {
+        #expect(throws: ConsoleError.malformedServer("11211")) { try ServerTarget("11211") }
     }
 
     @Test func serversWithOneProcessIDDifferInTheirCounters() {
