@@ -1,4 +1,5 @@
 // Finds the likely cause of a failed command, and says what to do about it.
+import Glibc
 public import ToolClient
 
 extension ConsoleError {
@@ -6,6 +7,10 @@ extension ConsoleError {
     private static let usualPeerPort = 21_211
     /// Parts of OpenSSL's reasons for a certificate whose authority is not trusted.
     private static let untrusted = ["self-signed", "self signed", "local issuer"]
+    /// The advice for a Unix socket that refuses clients or, under systemd, keeps them waiting.
+    private static let nearAdvice =
+        "A near node serves only once it has joined its cluster: see its log"
+        + " (journalctl -u kiln-near)"
 
     /// Returns this error with better advice, if the address or the server's state gives any.
     ///
@@ -28,6 +33,9 @@ extension ConsoleError {
                 Self.advice(on: reason, address).map {
                     "lost the connection to \(printable(address.description)) (\(reason)): \($0)"
                 }
+            case .timedOut(address.description, let seconds) where address.location.host == nil:
+                "\(printable(address.description)) did not answer within \(seconds) s. "
+                    + Self.nearAdvice
             default: nil
             }
         return text.map { .explained(self, text: $0) } ?? self
@@ -35,6 +43,7 @@ extension ConsoleError {
 
     /// Says what to try after a connection has failed for `reason`.
     private static func advice(on reason: String, _ address: ServerTarget) -> String? {
+        if case .unix(let path) = address.location { return advice(on: reason, socket: path) }
         if untrusted.contains(where: { reason.contains($0) }) {
             return "give --ca-file with the certificate of the authority, or with the node's own"
         }
@@ -47,6 +56,22 @@ extension ConsoleError {
         guard address.security.tls == nil else { return nil }
         return "give --tls or --ca-file if the node requires TLS, and its client port if this is"
             + " its peer port; otherwise check the node's log"
+    }
+
+    /// Says what to try after a connection to a Unix socket has failed for `reason`.
+    private static func advice(on reason: String, socket path: String) -> String? {
+        if reason == systemText(ECONNREFUSED) {
+            return "no node accepts clients there. \(Self.nearAdvice)"
+        }
+        guard reason == systemText(EACCES) else { return nil }
+        var status = stat()
+        guard stat(path, &status) == 0 else { return "this user may not enter its directory" }
+        guard status.st_mode & S_IWGRP != 0 else {
+            return "only the socket's owner may use it; the node's --unix-mask 770 admits its group"
+        }
+        let group = getgrgid(status.st_gid).map { String(cString: $0.pointee.gr_name) }
+        let name = printable(group ?? "\(status.st_gid)")
+        return "add this user to the group \(name) (usermod -aG \(name) USER), and log in again"
     }
 
     /// Returns the cause of an error reply; nil if nothing more is known.

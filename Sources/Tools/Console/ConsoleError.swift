@@ -13,6 +13,8 @@ public enum ConsoleError: Error, Equatable, Sendable {
     case binaryKeyTooLong(String)
     /// An admin command's argument is empty, too long, or contains a space or a control byte.
     case malformedWord(String)
+    /// The commands for `kiln send` cannot be sent as they are; `reason` says why.
+    case malformedCommands(reason: String)
     /// The server's name cannot be resolved; `reason` is the resolver's error message.
     case unknownHost(server: String, reason: String)
     /// A certificate or a password for the server can't be used; `reason` says which, and why.
@@ -43,6 +45,8 @@ public enum ConsoleError: Error, Equatable, Sendable {
     case unprotected(reason: String)
     /// A node was not restarted in place; `reason` says why.
     case restartFailed(server: String, reason: String)
+    /// A rolling restart has stopped after a node whose restart did `harm`.
+    case restartDidHarm(node: String, harm: String)
     /// A file with the results of an earlier benchmark is invalid; `reason` says why.
     case unreadableReport(file: String, reason: String)
     /// A file cannot be written; `reason` is the system's error message.
@@ -66,14 +70,14 @@ public enum ConsoleError: Error, Equatable, Sendable {
     public var exitCode: Int32 {
         switch self {
         case .malformedServer, .malformedKey, .malformedWord, .valueTooLong, .unreadableReport: 64
-        case .binaryKeyTooLong: 64
+        case .binaryKeyTooLong, .malformedCommands: 64
         case .explained(let error, _): error.exitCode
         case .unknownHost, .cannotConnect, .loginRefused: 69
         case .noCredentials: 78
         case .timedOut, .connectionLost, .unprotected: 75
         case .refused(_, let reply) where reply.hasSuffix("no leader"): 75
         case .drainHalted(_, .paused): 75
-        case .restartFailed, .wouldLoseItems, .valueTooLarge: 1
+        case .restartFailed, .restartDidHarm, .wouldLoseItems, .valueTooLarge: 1
         case .drainHalted, .refused, .notKiln, .unexpectedReply, .streamFailed, .cannotWrite: 1
         }
     }
@@ -103,7 +107,7 @@ extension ConsoleError: CustomStringConvertible {
                 + " bytes, with no spaces or control characters"
         case .unknownHost(let server, let reason):
             "cannot find \(printable(server)) (\(reason)): check the name given to --server"
-        case .noCredentials(let reason): reason
+        case .noCredentials(let reason), .malformedCommands(let reason): reason
         case .unprotected(let reason): "the time is up: \(reason)"
         case .loginRefused(let server, let user):
             "\(printable(server)) refused the login of \(printable(user)) (authentication failure):"
@@ -146,6 +150,9 @@ extension ConsoleError: CustomStringConvertible {
         case .wouldLoseItems(let reason): "\(reason); or give --force"
         case .restartFailed(let server, let reason):
             "cannot restart \(printable(server)): \(printable(reason))"
+        case .restartDidHarm(let node, let harm):
+            "\(printable(node)) has restarted, but \(harm); see its log. No further node was"
+                + " restarted"
         case .unreadableReport(let file, let reason):
             "cannot use \(printable(file)) (\(reason)): give a report from `kiln bench --json`"
         case .cannotWrite(let file, let reason):

@@ -12,6 +12,8 @@ public struct KeyList: Report {
     private var keys: Set<String> = []
     /// False if the list stopped at its limit.
     public private(set) var isComplete = true
+    /// True if no key has the prefix.
+    public var isEmpty: Bool { keys.isEmpty }
 
     /// Lists the keys of a server, and of the other members if it is in a cluster.
     ///

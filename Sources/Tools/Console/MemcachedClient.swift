@@ -100,24 +100,6 @@ public struct MemcachedClient: ~Copyable {
         guard line == "OK" else { throw unexpected(line) }
     }
 
-    /// Sends commands of the text protocol, and passes their replies to `show` as they arrive.
-    public mutating func exchange(
-        _ commands: [UInt8], show: ([UInt8]) throws(ConsoleError) -> Void
-    ) throws(ConsoleError) {
-        // The server closes the connection behind the last reply, which needs no parser then.
-        try connection.send(commands + Array("quit\r\n".utf8))
-        let room = UnsafeMutableRawBufferPointer.allocate(byteCount: 1 << 16, alignment: 1)
-        defer { room.deallocate() }
-        while true {
-            let count: Int
-            do { count = try connection.receive(into: room) } catch {
-                guard case .connectionLost(_, "closed by the server") = error else { throw error }
-                return
-            }
-            try show(Array(room[..<count]))
-        }
-    }
-
     /// Validates a key; spaces or control characters in it could inject a second request.
     public static func check(_ key: String) throws(ConsoleError) {
         let isClean = key.utf8.allSatisfy { $0 > 0x20 && $0 != 0x7F }

@@ -41,3 +41,29 @@ public func printable(_ bytes: [UInt8]) -> String {
 func listed(_ key: String) -> String {
     key.split(separator: "\\", omittingEmptySubsequences: false).joined(separator: "%5C")
 }
+
+/// Escapes a stream for a terminal, and keeps its line breaks.
+public struct PrintableLines {
+    private var line: [UInt8] = []
+
+    /// Creates the state for the start of a stream.
+    public init() {}
+
+    /// The escaped bytes after the last line break.
+    public var rest: String { printable(line) }
+
+    /// Returns the lines that the next piece of the stream completes.
+    public mutating func read(_ bytes: [UInt8]) -> String {
+        var text = ""
+        for byte in bytes {
+            guard byte == 10 else {
+                line.append(byte)
+                continue
+            }
+            if line.last == 13 { line.removeLast() }
+            text += printable(line) + "\n"
+            line.removeAll(keepingCapacity: true)
+        }
+        return text
+    }
+}

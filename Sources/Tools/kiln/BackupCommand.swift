@@ -37,20 +37,36 @@ struct BackupCommand: ParsableCommand {
     @OptionGroup var keyOptions: KeyOptions
     @OptionGroup var options: QueryOptions
 
+    /// The warning about backing up every key.
+    static let costOfAllKeys =
+        "'*' halves the cache's capacity, and keeps cached rows even if a client has dropped their"
+        + " delete"
+
     func validate() throws {
         if let wrong = prefixes.first(where: { !$0.hasSuffix("*") }) {
-            throw ValidationError("a prefix must end in *, as in '\(wrong)*'")
+            throw ValidationError(Self.advice(on: wrong))
         }
         guard !remove || !prefixes.isEmpty else {
             throw ValidationError("--remove needs the prefixes to remove")
         }
         guard remove || force || !prefixes.contains("*") else {
-            throw ValidationError(
-                "'*' halves the cache's capacity, and keeps cached rows even if a client has"
-                    + " dropped their delete: add --force if you mean it")
+            throw ValidationError("\(Self.costOfAllKeys): add --force if you mean it")
         }
         guard (1...86_400).contains(timeout) else {
             throw ValidationError("--timeout must be from 1 through 86400 seconds")
+        }
+    }
+
+    /// Says what to type instead of an argument without a star, which may be meant as a subcommand.
+    private static func advice(on word: String) -> String {
+        switch word {
+        case "list", "ls", "status", "show", "info":
+            "run `kiln backup` without arguments to see the prefixes and their protection"
+        case "add", "on", "enable": "give only the prefixes, as in `kiln backup 'session:*'`"
+        case "remove", "rm", "delete", "off", "disable":
+            "use --remove, as in `kiln backup --remove 'session:*'`"
+        case "wait", "help": "use --\(word)"
+        default: "a prefix must end in *, as in '\(printable(word))*'"
         }
     }
 

@@ -13,6 +13,9 @@ struct KeyOptions: ParsableArguments {
                 + " this option they are taken literally."))
     var encoded = false
 
+    /// The note for a prefix that may be meant as a shell pattern.
+    static let wildcardNote =
+        "kiln: note: ? and [ are taken literally; the only wildcard is the final *"
     private static let star = UInt8(ascii: "*")
 
     /// Returns an argument's bytes, percent-decoded if `--encoded` was given.
@@ -66,12 +69,11 @@ struct KeyOptions: ParsableArguments {
         return percentEncoded(bytes)
     }
 
-    /// Returns `PREFIX` or `PREFIX*` in the percent-encoded form that a node's admin commands
-    /// expect.
+    /// Returns the prefix in `PREFIX` or `PREFIX*`.
     ///
     /// - Throws: A `ValidationError` if there is a `*` before the end, because Kiln matches only
     ///   prefixes.
-    func pattern(_ argument: String) throws -> String {
+    func prefix(in argument: String) throws -> String {
         let hasStar = argument.utf8.last == Self.star
         let prefix = String(decoding: argument.utf8.dropLast(hasStar ? 1 : 0), as: UTF8.self)
         guard !prefix.utf8.contains(Self.star) else {
@@ -79,6 +81,13 @@ struct KeyOptions: ParsableArguments {
                 "\(printable(argument)): Kiln matches only prefixes, so * is allowed only at the"
                     + " end; for a literal *, use --encoded and write %2A")
         }
+        return prefix
+    }
+
+    /// Returns `PREFIX` or `PREFIX*` in the percent-encoded form that a node's admin commands
+    /// expect.
+    func pattern(_ argument: String) throws -> String {
+        let (prefix, hasStar) = (try prefix(in: argument), argument.utf8.last == Self.star)
         // Escape stars and commas, which a node would read as wildcards and pattern separators.
         let escapes: [Character: String] = ["*": "%2A", ",": "%2C"]
         return try word(prefix).map { escapes[$0] ?? String($0) }.joined() + (hasStar ? "*" : "")

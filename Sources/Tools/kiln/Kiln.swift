@@ -64,7 +64,10 @@ struct Kiln: ParsableCommand {
         let arguments = ServeArguments.ofThisProcess
         do {
             var command = try parseAsRoot(arguments)
-            try command.run()
+            do { try command.run() } catch let error as ValidationError {
+                printError(usageMessage(for: error, of: type(of: command)))
+                exit(withError: ExitCode.validationFailure)
+            }
         } catch {
             let isUsage = exitCode(for: error) == .validationFailure
             if isUsage, let mistake = ServeSettings.mistake(in: arguments) {
@@ -81,6 +84,18 @@ struct Kiln: ParsableCommand {
             }
             exit(withError: error)
         }
+    }
+
+    /// Returns the message for a mistake that a command finds while it runs.
+    ///
+    /// The parser no longer knows the command by then, and would show the usage of `kiln`.
+    private static func usageMessage(
+        for error: ValidationError, of command: any ParsableCommand.Type
+    ) -> String {
+        let usage = usageString(for: command)
+        let name = usage.split(separator: " ").prefix { $0.first?.isLetter == true }
+        return "Error: \(error.message)\nUsage: \(usage)\n"
+            + "  See '\(name.joined(separator: " ")) --help' for more information."
     }
 
     /// Makes the stop signals end a container's first process, for which the kernel ignores them.
@@ -116,9 +131,8 @@ struct Kiln: ParsableCommand {
             return nil
         }
         let synonym = ["ping": "health", "stop": "leave"][word]
-        let meant =
-            (synonym ?? Spelling.nearest(to: word, in: commands)).map { "; did you mean \($0)?" }
-            ?? "."
+        let near = synonym.map { [$0] } ?? Spelling.allNearest(to: word, in: commands)
+        let meant = near.isEmpty ? "." : "; did you mean \(near.joined(separator: " or "))?"
         return "there is no command \(printable(word))\(meant) The commands are: "
             + commands.joined(separator: ", ")
     }

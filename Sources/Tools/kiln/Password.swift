@@ -13,6 +13,8 @@ enum Password {
     private static let known = Mutex<[String?: [UInt8]]>([:])
     /// The maximum size of a password file, which may have more text after the first line.
     private static let fileLimitBytes = 64 << 10
+    private static let marksWarning =
+        "the password begins or ends with a space, or is in quotation marks"
 
     /// Returns the password from `file`, from KILN_PASSWORD or from a prompt, in that order.
     ///
@@ -35,7 +37,11 @@ enum Password {
             guard let line = bytes.split(whereSeparator: { $0 == 10 || $0 == 13 }).first else {
                 throw .noCredentials(reason: "KILN_PASSWORD is empty")
             }
-            return Array(line)
+            let password = Array(line)
+            if TextFile.bare(password[...]) != password[...] {
+                printError("KILN_PASSWORD: \(marksWarning); using it unchanged")
+            }
+            return password
         }
         // Without a terminal, the prompt would be invisible and the command would wait forever.
         guard isatty(STDIN_FILENO) == 1, isatty(STDERR_FILENO) == 1 else {
@@ -56,7 +62,7 @@ enum Password {
             let hasMarks = TextFile.bare(line.bytes) != line.bytes
             let doubt =
                 hasMarks
-                ? line.problem("the password is surrounded by spaces or quotation marks")
+                ? line.problem(marksWarning)
                 : line.encodingProblem
             if let doubt {
                 printError("--password-file \(printable(file)): \(doubt); using it unchanged")

@@ -73,7 +73,7 @@ struct FlushCommand: ParsableCommand {
         // Print a note instead of failing, because keys made from URLs can legitimately contain ?
         // and [.
         if !keyOptions.encoded, prefix.contains(where: "?[".contains) {
-            printError("kiln: note: ? and [ are taken literally; the only wildcard is the final *")
+            printError(KeyOptions.wildcardNote)
         }
         try showCluster(.flush, ["flush", pattern], options)
     }
@@ -132,10 +132,12 @@ struct KeysCommand: ParsableCommand {
     }
 
     func run() throws {
-        let prefix = try keyOptions.bytes(
-            of: prefix.hasSuffix("*") ? String(prefix.dropLast()) : prefix)
+        let prefix = try keyOptions.bytes(of: keyOptions.prefix(in: prefix))
         try options.show { (client, server) throws(ConsoleError) in
             let list = try KeyList(prefix: prefix, limit: limit, asking: &client, at: server)
+            if list.isEmpty, self.prefix.contains(where: "?[".contains) {
+                printError(KeyOptions.wildcardNote)
+            }
             if !list.isComplete { printError("kiln: note: there are more keys; raise --limit") }
             return list
         }

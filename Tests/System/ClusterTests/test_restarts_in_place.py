@@ -224,6 +224,7 @@ def test_a_rolling_restart_stops_after_a_harmful_restart(heir, harm, tmp_path):
         first.install(script)
         done = run_kiln("restart", "--all", "--server", leader.name, timeout=120)
         assert done.returncode == 1 and harm in done.stderr, done
+        assert "has restarted, but" in done.stderr and "cannot restart" not in done.stderr
         assert (first.verb("restart status")["state"], leader.verb("restart status")["state"]) == ("done", "none")
 
 

@@ -49,6 +49,14 @@ def test_a_wrong_password_is_called_that(guarded: Server) -> None:
         assert "the password is wrong, or there is no such user" in done.stderr, words
 
 
+def test_a_space_after_a_password_is_mentioned(guarded: Server, tmp_path: Path) -> None:
+    words = ("get", "k", "--server", guarded.name, "--user", "bob")
+    (tmp_path / "password").write_text("other \n")
+    for done in (run(*words, password="other "), run(*words, "--password-file", str(tmp_path / "password"))):
+        assert done.returncode == 69 and "ends with a space" in done.stderr
+    assert "space" not in run(*words, password="other").stderr
+
+
 def test_a_missing_file_is_not_an_empty_one(guarded: Server, tmp_path: Path) -> None:
     words = ("get", "k", "--server", guarded.name, "--user", "bob", "--password-file")
     missing = run(*words, str(tmp_path / "none"))

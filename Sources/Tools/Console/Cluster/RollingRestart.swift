@@ -57,9 +57,7 @@ public struct RollingRestart: Report {
             try show(member, report.summary)
             // A member outside the ring has no keys to lose.
             if member.inRing, let harm = report.harm {
-                throw .restartFailed(
-                    server: "\(member.name) in place",
-                    reason: "\(harm); see its log (no further node was restarted)")
+                throw .restartDidHarm(node: member.name, harm: harm)
             }
             let remaining = members[(number + 1)...].filter { $0.client != $0.peer }.compactMap {
                 try? ServerTarget($0.client).under(server.security)

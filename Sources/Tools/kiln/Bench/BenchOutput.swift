@@ -44,7 +44,7 @@ struct ScenarioOutput: ParsableArguments {
         try reporting { () throws(ConsoleError) in
             if let show { try show(result) } else { try output.show(result) }
         }
-        if let error = result.error { printError("kiln bench: \(error)") }
+        if let error = result.error { printError(error.message) }
         if result.hasFailed { throw ExitCode(1) }
         if let error = result.error { throw ExitCode(error.exitCode) }
     }
@@ -124,7 +124,7 @@ func reportingLoad<Result>(_ body: () throws(LoadError) -> Result) throws -> Res
         return try body()
     } catch {
         if isatty(STDERR_FILENO) == 1 { printError(ProgressLine.erased, end: "") }
-        printError("kiln bench: \(error)")
+        printError(error.message)
         throw ExitCode(error.exitCode)
     }
 }
