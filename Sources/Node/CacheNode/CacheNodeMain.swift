@@ -41,6 +41,7 @@ public enum CacheNodeMain {
         var inheritance = Inheritance.take(manager, logger)
         let (listeners, sockets, pages) = try openSockets(
             configuration, hasPages: http != nil, inheritance?.sockets, logger)
+        RunningSettings.record(pages)
         let files = ownFiles(configuration, listeners, logger)
         Fallback.add(files)
         defer { for file in files where !Fallback.isPossible { file.remove() } }
@@ -72,6 +73,9 @@ public enum CacheNodeMain {
         if let flashFile, let memory {
             flash = try FlashThreads(
                 flashFile, for: memory, itemSizeLimit: configuration.itemSizeLimitBytes, logger)
+        }
+        if flash != nil, let file = configuration.flash {
+            logger.notice("evicted values go to flash: \(file.path), \(file.bytes >> 20) MiB")
         }
         let shards = try ShardTable(
             configuration, in: memory, canRestart: true, flash: flash,

@@ -14,15 +14,24 @@ public struct FlashSettings: Equatable, Sendable {
     /// False if the node runs without flash when it cannot use the file, as for `-o ext_path`.
     public var isRequired = true
 
-    /// Parses `PATH:SIZE`, whose size ends in m, g, t or p; nil if it is malformed or out of range.
+    /// Parses `PATH:SIZE`; nil if it is malformed or out of range.
     public init?(argument: String) {
-        let shifts: [Character: Int] = ["m": 20, "g": 30, "t": 40, "p": 50]
         guard let colon = argument.lastIndex(of: ":"), colon != argument.startIndex,
-            case let size = argument[colon...].dropFirst().lowercased(),
-            let shift = size.last.flatMap({ shifts[$0] }), let count = Int(size.dropLast()),
-            (0...Self.sizeRange.upperBound >> shift).contains(count),
-            Self.sizeRange.contains(count << shift)
+            let bytes = Self.bytes(in: argument[colon...].dropFirst().lowercased()),
+            Self.sizeRange.contains(bytes)
         else { return nil }
-        (path, bytes) = (String(argument[..<colon]), count << shift)
+        (path, self.bytes) = (String(argument[..<colon]), bytes)
+    }
+
+    /// Parses a size such as `64m`, `64mb`, `64mib` or `1.5g`, and rounds it down to whole MiB.
+    private static func bytes(in size: String) -> Int? {
+        let units: [Character: Int] = ["m": 1, "g": 1 << 10, "t": 1 << 20, "p": 1 << 30]
+        let number = size.prefix { !$0.isLetter }
+        let suffix = size[number.endIndex...]
+        guard let unit = suffix.first.flatMap({ units[$0] }),
+            ["", "b", "i", "ib"].contains(String(suffix.dropFirst())), let count = Double(number),
+            let mebibytes = UInt32(exactly: (count * Double(unit)).rounded(.down))
+        else { return nil }
+        return Int(mebibytes) << 20
     }
 }

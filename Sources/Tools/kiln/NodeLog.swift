@@ -10,6 +10,9 @@ import Synchronization
 enum LogFormat: String, ExpressibleByArgument, CaseIterable {
     case text
     case json
+
+    /// The default: text on a terminal, otherwise JSON.
+    static var automatic: LogFormat { isatty(STDERR_FILENO) == 1 ? .text : .json }
 }
 
 /// A node's log on standard error, as text for people or as JSON for programs.
@@ -24,7 +27,7 @@ struct NodeLog: LogHandler {
     /// Creates a log; the default `format` is text on a terminal and JSON otherwise.
     init(verbosity: LogVerbosity, format: LogFormat?) {
         self.verbosity = verbosity
-        self.format = format ?? (isatty(STDERR_FILENO) == 1 ? .text : .json)
+        self.format = format ?? .automatic
     }
 
     var logLevel: Logger.Level {

@@ -94,6 +94,6 @@ struct SurvivalOptions: ParsableArguments {
 
 extension FlashSettings: RuledArgument {
     static var rule: String {
-        "it must be a path and a size of 16m or more, such as /ssd/kiln:500g"
+        "it must be a path and a size of 16m or more, in m, g or t, such as /ssd/kiln:500g"
     }
 }

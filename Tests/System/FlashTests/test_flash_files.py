@@ -32,7 +32,15 @@ def findings(node: Server) -> str:
     return " ".join(check["finding"] for check in checks if check["level"] != "ok")
 
 
-@pytest.mark.parametrize("size", ["", ":", ":64", ":15m", ":64k", ":1.5g", ":-1g", ":99999999999999999999g"])
+@pytest.mark.parametrize("size", ["64m", "64MB", "64MiB", "64Mi", "0.0625g"])
+def test_the_log_names_the_file_and_its_size(tmp_path: Path, size: str) -> None:
+    with Server("kiln", "-t", "1", "--flash", f"{tmp_path}/flash:{size}") as node:
+        assert f"evicted values go to flash: {tmp_path}/flash, 64 MiB" in node.log()
+
+
+@pytest.mark.parametrize(
+    "size", ["", ":", ":64", ":15m", ":64k", ":1.5.1g", ":64mx", ":0.01g", ":-1g", ":99999999999999999999g"]
+)
 def test_a_malformed_size_is_refused(tmp_path: Path, size: str) -> None:
     code, message = refusal("--flash", f"{tmp_path}/flash{size}")
     assert code == 64 and "a size of 16m or more" in message

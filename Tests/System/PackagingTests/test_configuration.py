@@ -155,6 +155,7 @@ def test_a_translation_is_valid_or_says_why_not(tmp_path: Path, text: str, comme
         ("memory-limit = 4194304", "-m 4194304 is too large"),
         ("hot-keys-policy = user:*=never", "--hot-keys-policy takes a prefix, not a pattern"),
         ("fill-wait = user:*=50", "--fill-wait takes a prefix, not a pattern"),
+        ("node-name = a\nbackup = *", "--backup '*' halves the cache's capacity"),
         ("usage-prefix = user:*", "--usage-prefix takes a prefix, not a pattern"),
     ],
 )

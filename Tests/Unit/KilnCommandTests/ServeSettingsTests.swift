@@ -54,6 +54,9 @@ import TextFiles
             "1: memory-limit = 64g: it must be a whole number from 1 through 4194304"
         ),
         ("zone = \"a", "1: zone: the closing quotation mark is missing"),
+        ("zone = 'a' 'b'", "1: zone: only a comment may follow"),
+        ("backup = 'a*','b*'", "1: backup: separate the values with spaces"),
+        ("backup = 'a*' 'b*", "1: backup: the closing quotation mark is missing"),
         ("port = 1\nport = 2", "2: port is already set on line 1"),
     ])
     func aMistakeIsNamedWithItsLine(_ text: String, _ expected: String) throws {
@@ -74,6 +77,12 @@ import TextFiles
         let settings = ServeSettings(file: file)
         #expect(settings.problems.isEmpty)
         #expect(settings.settings["zone"]?.values == [value])
+    }
+
+    @Test func eachValueOfAListMayBeQuoted() throws {
+        let text = try TextFile(Array("backup = 'a:*' \"b:*\" c:* # d".utf8))
+        let settings = ServeSettings(file: ConfigurationFile(path: "f", text: text))
+        #expect(settings.settings["backup"]?.values == ["a:*", "b:*", "c:*"])
     }
 
     @Test func aMemcachedFileIsTranslated() {

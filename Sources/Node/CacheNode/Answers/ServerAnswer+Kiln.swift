@@ -60,7 +60,7 @@ extension ServerAnswer {
         guard client.pointee.mayAdminister else {
             return refuse(NodeVerb(of: words)?.refusal ?? "settings is for administrators")
         }
-        guard let json = RunningSettings.json else {
+        guard let json = RunningSettings.json(of: shared)?.description else {
             return refuse("an embedded node has no options")
         }
         text.append(text: ControlAnswer.json(json).text)

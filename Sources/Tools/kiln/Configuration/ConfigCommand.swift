@@ -75,7 +75,7 @@ struct ConfigCommand: ParsableCommand {
             do {
                 let node = try settings.nodeConfiguration(cores: ServeStart.cores)
                 try CacheNodeMain.check(node)
-                for warning in ServeStart.warnings(for: node) {
+                for warning in ServeStart.warnings(for: node) + ServiceUser.warnings(for: node) {
                     printError("kiln: \(printable(file)): warning: \(warning)")
                 }
             } catch {
@@ -109,18 +109,23 @@ extension ServeSettings: Report {
     }
 
     /// `{"schema_version", "settings": [{"name", "value", "source"}]}`.
-    var json: JSONText { json(without: []) }
-
-    /// Returns ``json`` with no value for the options that have no effect on this node.
-    func json(without unused: Set<String>) -> JSONText {
+    var json: JSONText {
         let settings = rows.map { row in
-            let (value, source) =
-                unused.contains(row.name) ? (nil, "default") : (row.value, row.source)
-            return JSONText.object([
-                ("name", .string(row.name)), ("value", value.map { .string($0) } ?? .null),
-                ("source", .string(source)),
+            JSONText.object([
+                ("name", .string(row.name)), ("value", row.value.map { .string($0) } ?? .null),
+                ("source", .string(row.source)),
             ])
         }
         return .report([("settings", .array(settings))])
+    }
+
+    /// Returns the rows for a node to complete; the options in `unused` have no effect on it.
+    func runningRows(without unused: Set<String>, logFormat: LogFormat) -> [RunningSettings.Row] {
+        rows.map { row -> RunningSettings.Row in
+            if row.name == "log-format" { return (row.name, logFormat.rawValue, row.source) }
+            // A default of several words is a description, not a value.
+            let isDescribed = settings[row.name] == nil && row.value?.contains(" ") == true
+            return isDescribed || unused.contains(row.name) ? (row.name, nil, "default") : row
+        }
     }
 }

@@ -74,27 +74,41 @@ struct ConfigurationFile {
             throw line.problem("a line must be `name = value`, without leading dashes")
         }
         let name = String(trimmed(text[..<equals]))
-        guard let value = value(trimmed(text[text.index(after: equals)...])) else {
-            throw line.problem("\(name): the closing quotation mark is missing")
+        var rest = trimmed(text[text.index(after: equals)...])
+        var values: [Substring] = []
+        while true {
+            guard let value = takeValue(from: &rest) else {
+                throw line.problem("\(name): the closing quotation mark is missing")
+            }
+            values.append(value)
+            let hasSpace = rest.first?.isWhitespace == true
+            rest = trimmed(rest)
+            if rest.isEmpty || rest.first == "#" { break }
+            guard ServeOption.all.contains(where: { $0.name == name && $0.kind == .list }) else {
+                throw line.problem("\(name): only a comment may follow the closing quotation mark")
+            }
+            guard hasSpace else { throw line.problem("\(name): separate the values with spaces") }
         }
-        entries.append(Entry(line: line.number, name: name, value: value))
+        entries.append(Entry(line: line.number, name: name, value: values.joined(separator: " ")))
     }
 
-    /// Returns a value without its quotes and trailing comment; nil if the closing quote is
-    /// missing.
-    private func value(_ text: Substring) -> String? {
+    /// Removes a quoted value from the start of `text`, or else all that precedes a comment.
+    ///
+    /// Returns the value without its quotes; nil if the closing quote is missing.
+    private func takeValue(from text: inout Substring) -> Substring? {
         guard let mark = text.first, let closing = Self.closings[mark] else {
             var end = text.startIndex
             while end < text.endIndex, !text[end...].hasPrefix(" #"), !text[end...].hasPrefix("\t#")
             {
                 end = text.index(after: end)
             }
-            return String(trimmed(text[..<end]))
+            defer { text = "" }
+            return trimmed(text[..<end])
         }
         let inner = text.dropFirst()
         guard let end = inner.firstIndex(where: closing.contains) else { return nil }
-        let rest = trimmed(inner[inner.index(after: end)...])
-        return rest.isEmpty || rest.first == "#" ? String(inner[..<end]) : nil
+        text = inner[end...].dropFirst()
+        return inner[..<end]
     }
 
     /// The closing quotes for each opening quote, including typographic ones.

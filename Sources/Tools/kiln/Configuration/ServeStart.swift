@@ -8,6 +8,7 @@ import Logging
 internal import NodeControl
 import NodeTransport
 import NodeViews
+internal import Placement
 
 /// Starts a node from the `kiln serve` command line, the environment and the configuration file.
 struct ServeStart {
@@ -60,7 +61,7 @@ struct ServeStart {
         var node = try command.nodeConfiguration(cores: Self.cores)
         if !hasClientPort { node.listen = [] }
         let verbosity = LogVerbosity(node.verbosity)
-        let format = command.process.logFormat
+        let format = command.process.logFormat ?? .automatic
         let logger = Logger(label: "kiln") { _ in NodeLog(verbosity: verbosity, format: format) }
         var warnings = settings?.warnings ?? []
         // Add warnings only for a valid configuration, because an invalid one fails with an error
@@ -69,7 +70,7 @@ struct ServeStart {
         for warning in warnings { logger.warning("\(warning)") }
         var inForce = settings ?? ServeSettings(arguments: arguments, environment: [:])
         let unused: Set<String> = hasClientPort ? [] : ["listen", "port"]
-        RunningSettings.json = "\(inForce.json(without: unused))"
+        RunningSettings.record(inForce.runningRows(without: unused, logFormat: format))
         let code = try CacheNodeMain.run(
             node, verbosity: verbosity, logger: logger,
             http: { node, sockets, logger in
@@ -84,7 +85,7 @@ struct ServeStart {
             guard let (node, applied) = reload(from: before, to: after, logger) else { return nil }
             settings = after
             inForce.adopt(applied, from: after)
-            RunningSettings.json = "\(inForce.json(without: unused))"
+            RunningSettings.record(inForce.runningRows(without: unused, logFormat: format))
             return node
         }
         if code != 0 { throw ExitCode(code) }
@@ -109,7 +110,11 @@ struct ServeStart {
             ("--fill-wait", node.fillRules.map(\.prefix)),
             ("--usage-prefix", node.usagePrefixes.map(\.bytes)),
         ]
-        return ResourceLimits.current.warnings(for: node)
+        var warnings = ResourceLimits.current.warnings(for: node)
+        if node.cluster?.ring.backups.prefixes.contains([]) == true {
+            warnings.append("--backup \(BackupCommand.costOfAllKeys)")
+        }
+        return warnings
             + prefixes.filter { $0.1.joined().contains(UInt8(ascii: "*")) }.map {
                 "\($0.0) takes a prefix, not a pattern: its * matches only a literal *"
             }
