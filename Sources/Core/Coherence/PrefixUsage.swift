@@ -13,6 +13,8 @@ extension CoherenceMessage {
         public var items = 0.0
         /// The total size of the items in bytes.
         public var bytes = 0.0
+        /// The size of their values on flash, in addition to ``bytes``.
+        public var flashBytes = 0.0
         /// Hits per second.
         public var hits = 0.0
         /// Evictions per second.
@@ -27,6 +29,7 @@ extension CoherenceMessage {
         public mutating func add(_ other: PrefixUsage) {
             items += other.items
             bytes += other.bytes
+            flashBytes += other.flashBytes
             hits += other.hits
             evictions += other.evictions
         }
@@ -42,6 +45,8 @@ extension CoherenceMessage.PrefixUsage: ProtobufMessage {
         try fields.double(3, &bytes)
         try fields.double(4, &hits)
         try fields.double(5, &evictions)
+        try fields.double(6, &flashBytes)
+        flashBytes = Self.possible(flashBytes)
         (items, bytes) = (Self.possible(items), Self.possible(bytes))
         (hits, evictions) = (Self.possible(hits), Self.possible(evictions))
     }

@@ -10,6 +10,13 @@ public protocol Report {
     func table(styled: Bool) -> String
     /// The result as one JSON object.
     var json: JSONText { get }
+    /// Adapts the text to a terminal of this width.
+    mutating func fit(to columns: Int)
+}
+
+extension Report {
+    /// Leaves the text as it is.
+    public mutating func fit(to columns: Int) {}
 }
 
 /// The result of a benchmark.

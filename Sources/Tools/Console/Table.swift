@@ -1,6 +1,9 @@
 /// A text table with headings; each column is as wide as its content.
 public struct Table: Sendable {
-    private let columns: [(title: String, isRight: Bool)]
+    /// The width below which a shortened key would be hard to recognize.
+    private static let leastKeyWidth = 20
+
+    private var columns: [(title: String, isRight: Bool)]
     private var rows: [[String]] = []
 
     /// Creates an empty table; a heading that begins with `>` aligns its column on the right.
@@ -32,12 +35,40 @@ public struct Table: Sendable {
         rows.append(cells)
     }
 
+    /// Returns the table for a terminal of `width`, or unchanged if that is nil.
+    ///
+    /// The column titled `key` is shortened first. If that is not enough, the columns in `optional`
+    /// are dropped, in that order.
+    func fitted(to width: Int?, shortening key: String, dropping optional: [String] = []) -> Table {
+        guard let width, let place = columns.firstIndex(where: { $0.title == key }) else {
+            return self
+        }
+        var table = self
+        let widths = widths
+        let others = widths.reduce(0, +) - widths[place] + 2 * (widths.count - 1)
+        if width - others < min(widths[place], Self.leastKeyWidth),
+            let dropped = columns.firstIndex(where: { $0.title == optional.first })
+        {
+            table.columns.remove(at: dropped)
+            for row in rows.indices { table.rows[row].remove(at: dropped) }
+            return table.fitted(to: width, shortening: key, dropping: Array(optional.dropFirst()))
+        }
+        let limit = max(width - others, Self.leastKeyWidth)
+        for row in rows.indices where rows[row][place].count > limit {
+            table.rows[row][place] = LiveTable.set(rows[row][place], limit, isRight: false)
+        }
+        return table
+    }
+
+    private var widths: [Int] {
+        rows.reduce(columns.map(\.title.count)) { widths, row in
+            zip(widths, row).map { max($0, $1.count) }
+        }
+    }
+
     /// Returns the table as text, with headings in bold if `styled`.
     public func text(styled: Bool) -> String {
-        var widths = columns.map(\.title.count)
-        for row in rows {
-            for (index, cell) in row.enumerated() { widths[index] = max(widths[index], cell.count) }
-        }
+        let widths = widths
         let heading = line(columns.map(\.title), widths)
         var text = styled ? "\u{1B}[1m\(heading)\u{1B}[0m\n" : "\(heading)\n"
         for row in rows { text += line(row, widths) + "\n" }

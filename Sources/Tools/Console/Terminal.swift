@@ -18,6 +18,13 @@ public enum Terminal {
         isTerminal && (noColor ?? "").isEmpty && kind != "dumb"
     }
 
+    /// The width of standard output; nil unless it is a terminal that reports one.
+    public static var columns: Int? {
+        var size = winsize()
+        let isKnown = ioctl(STDOUT_FILENO, UInt(TIOCGWINSZ), &size) == 0 && size.ws_col > 0
+        return isKnown ? Int(size.ws_col) : nil
+    }
+
     /// The process's environment variables.
     static var variables: [String: String] { ProcessInfo.processInfo.environment }
 

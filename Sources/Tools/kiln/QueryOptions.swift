@@ -10,7 +10,10 @@ enum OutputFormat: String, ExpressibleByArgument, CaseIterable {
     /// Prints a report in this form.
     func show(_ report: some Report) throws(ConsoleError) {
         switch self {
-        case .table: try Terminal.write(report.table(styled: Terminal.isStyled))
+        case .table:
+            var report = report
+            if let columns = Terminal.columns { report.fit(to: columns) }
+            try Terminal.write(report.table(styled: Terminal.isStyled))
         case .json: try Terminal.write("\(report.json)\n")
         }
     }

@@ -51,6 +51,7 @@ import Testing
         ]
         var usage = CoherenceMessage.PrefixUsage([117, 58])
         (usage.items, usage.bytes, usage.hits, usage.evictions) = (1e6, 2e9, 0.5, 0.25)
+        usage.flashBytes = 3
         account.usage = [usage, .init([])]
         return account
     }()
@@ -95,7 +96,7 @@ import Testing
                 reason: "r"
               }
               decisions {}
-              usage { prefix: "u:" items: 1e6 bytes: 2e9 hits: 0.5 evictions: 0.25 }
+              usage { prefix: "u:" items: 1e6 bytes: 2e9 hits: 0.5 evictions: 0.25 flash_bytes: 3 }
               usage {}
             }
             """, .account(account)

@@ -26,7 +26,7 @@ import Testing
         _ names: [String], ended: Int = 0, buckets: Int = 1, of allBuckets: Int = 1, items: Int
     ) -> ShardScan {
         ShardScan(
-            found: names.map { (bytes($0), 100) }, met: names.count + ended, buckets: buckets,
+            found: names.map { (bytes($0), 100, 0) }, met: names.count + ended, buckets: buckets,
             allBuckets: allBuckets, allItems: items)
     }
 
@@ -55,7 +55,7 @@ import Testing
         var sample = ShardSample()
         func items() -> Double {
             var sum = 0.0
-            sample.forEach { _, _, weight in sum += weight }
+            sample.forEach { _, weight in sum += weight }
             return sum
         }
         #expect(items() == 0)
@@ -80,7 +80,7 @@ import Testing
             sample.add(Self.look(names, of: 100, items: 1_000), limit: 25, at: Self.time(1))
         }
         var count = 0
-        sample.forEach { _, _, _ in count += 1 }
+        sample.forEach { _, _ in count += 1 }
         #expect(count == 20)
     }
 

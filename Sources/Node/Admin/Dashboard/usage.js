@@ -29,7 +29,8 @@ function showUsage(answer) {
   if (answer.prefix !== state.usagePrefix) return;
   write(byId("no-usage"), answer.items ? "These keys cannot be grouped by a longer prefix." : "No items are stored here.");
   const where = answer.prefix ? `Under ${answer.prefix}: ` : "";
-  write(byId("usage-note"), `${where}${short(answer.items)} items, ${bytes(answer.bytes)}, estimated`);
+  const flash = answer.flash_bytes ? ` and ${bytes(answer.flash_bytes)} on flash` : "";
+  write(byId("usage-note"), `${where}${short(answer.items)} items, ${bytes(answer.bytes)}${flash}, estimated`);
   const body = byId("usage").tBodies[0];
   const rows = parts.slice(0, 20).map((part) => {
     const row = usageRows.get(part.prefix) ?? usageRow(part.prefix);

@@ -2,12 +2,14 @@
 internal import DataPlane
 internal import HotKeys
 internal import NearRegion
+internal import NodeControl
 internal import NodeTransport
 internal import NodeViews
 internal import Placement
 internal import Primitives
 internal import Routing
 internal import Storage
+internal import Synchronization
 
 /// Samples an event loop's requests, and the reads that local clients make from shared memory.
 struct LoopSampling: ~Copyable {
@@ -94,9 +96,18 @@ struct LoopSampling: ~Copyable {
         // Small nodes may have fewer shards than loops.
         guard shared.hotKeys.isOn, shard < shards.count else { return }
         let cursor = shared.usage.cursor(of: shard)
-        let (look, evicted) = shards.withShard(shard) { instance in
+        var (look, evicted) = shards.withShard(shard) { instance in
             let look = ShardScan(at: &instance.store, from: cursor, now: now)
             return (look, instance.store.evictedKeys.take())
+        }
+        if let table = shared.cluster?.table.withLock({ $0 })?.gate.table {
+            // Copies of other nodes' items are left out, except for backups.
+            look.keep { key in
+                let hash = KeyHash(of: key.span.bytes)
+                if table.isOwn(table.route(key.span.bytes, hash)) { return true }
+                guard let backup = table.backup(of: key.span.bytes, hash) else { return false }
+                return backup.node == table.ownIndex
+            }
         }
         shared.usage.add(look, of: shard, at: usage.advanceScanTime())
         shared.usage.record(.eviction, evicted, at: now)

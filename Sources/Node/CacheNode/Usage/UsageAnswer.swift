@@ -56,6 +56,7 @@ extension JSONText {
         add("prefix", percentEncoded(usage.prefix))
         add("items", Int(usage.items.rounded()))
         add("bytes", Int(usage.bytes.rounded()))
+        add("flash_bytes", Int(usage.flashBytes.rounded()))
         add("hits_per_s", usage.hits)
         add("evictions_per_s", usage.evictions)
     }

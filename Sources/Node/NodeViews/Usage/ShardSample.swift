@@ -12,8 +12,10 @@ package struct ShardScan: Sendable {
     /// The position before a shard's first item.
     static let start = ShardCursor(samplingEvery: 1, bucketsPerStep: bucketLimit)
 
-    /// The keys found, with the sizes of their items.
-    private(set) var found: [(key: [UInt8], bytes: Int)] = []
+    /// An item's key, and its sizes in memory and on flash.
+    typealias Found = (key: [UInt8], bytes: Int, flashBytes: Int)
+
+    private(set) var found: [Found] = []
     /// The number of items visited, including expired and flushed items.
     private(set) var met = 0
     /// The number of buckets scanned.
@@ -38,8 +40,16 @@ extension ShardScan {
             items.append(item)
             return items.count < Self.itemLimit
         }
-        for item in items { found.append((Array(item.keyBytes), store.bytes(of: item))) }
+        for item in items {
+            let flashBytes = item.flashValue?.place.count ?? 0
+            found.append((Array(item.keyBytes), store.bytes(of: item), flashBytes))
+        }
         next = cursor.isFinished ? Self.start : cursor
+    }
+
+    /// Leaves the items with other keys out of the estimates.
+    package mutating func keep(where isCounted: ([UInt8]) -> Bool) {
+        found.removeAll { !isCounted($0.key) }
     }
 }
 
@@ -75,11 +85,11 @@ struct ShardSample: Sendable {
     }
 
     /// Calls `body` with each sampled item and the number of items that it represents.
-    func forEach(_ body: (_ key: [UInt8], _ bytes: Int, _ weight: Double) -> Void) {
+    func forEach(_ body: (_ item: ShardScan.Found, _ weight: Double) -> Void) {
         let met = sum(\.met)
         guard met > 0, let items = looks.last?.look.allItems else { return }
         for (_, look) in looks {
-            for (key, bytes) in look.found { body(key, bytes, Double(items) / Double(met)) }
+            for item in look.found { body(item, Double(items) / Double(met)) }
         }
     }
 }

@@ -122,10 +122,11 @@ package final class UsageBoard: Sendable {
     private func sum(under prefix: [UInt8], _ delimiter: UInt8?, at now: Instant) -> UsageSum {
         var sum = UsageSum(under: prefix, delimiter: delimiter)
         for sample in samples.withLock({ $0 }) {
-            sample.forEach { key, bytes, weight in
-                sum.add(key) {
+            sample.forEach { item, weight in
+                sum.add(item.key) {
                     $0.items += weight
-                    $0.bytes += Double(bytes) * weight
+                    $0.bytes += Double(item.bytes) * weight
+                    $0.flashBytes += Double(item.flashBytes) * weight
                 }
             }
         }

@@ -8,6 +8,8 @@ protocol ClusterAnswer: Decodable, Sendable {
     func text(after head: [(name: String, value: String)], styled: Bool) -> String
     /// Adds the columns that only a wide table has.
     mutating func widen()
+    /// Shortens the keys in the table, for a terminal of this width.
+    mutating func fit(to columns: Int)
     /// Replaces the client addresses of nodes with their names.
     mutating func use(_ names: MemberNames)
 }
@@ -16,6 +18,7 @@ extension ClusterAnswer {
     var heading: [(name: String, value: String)] { [] }
     var rows: Table? { nil }
     mutating func widen() {}
+    mutating func fit(to columns: Int) {}
     mutating func use(_ names: MemberNames) {}
 
     func text(after head: [(name: String, value: String)], styled: Bool) -> String {
@@ -146,6 +149,9 @@ struct LocksAnswer: ClusterAnswer {
 
     let count: Int
     let locks: [Lock]
+    var columns: Int?
+
+    mutating func fit(to columns: Int) { self.columns = columns }
 
     var heading: [(name: String, value: String)] {
         [("locks", "\(count)" + (locks.count < count ? ", of which \(locks.count) are shown" : ""))]
@@ -157,7 +163,7 @@ struct LocksAnswer: ClusterAnswer {
                 $0.name, "\($0.token)", $0.holder, "\($0.connection)", "\($0.ttlS)",
                 "\($0.waiters)",
             ]
-        }
+        }.fitted(to: columns, shortening: "LOCK")
     }
 }
 
@@ -168,13 +174,20 @@ struct UsageAnswer: ClusterAnswer {
         let prefix: String
         let items: Int
         let bytes, hitsPerS, evictionsPerS: Double
+        let flashBytes: Double?
     }
 
     let prefix: String
     let items: Int
     let bytes, hitsPerS, evictionsPerS: Double
+    let flashBytes: Double?
     let parts: [Part]
     let silent: [String]
+    var columns: Int?
+
+    mutating func fit(to columns: Int) { self.columns = columns }
+
+    private var usesFlash: Bool { flashBytes ?? 0 > 0 }
 
     var heading: [(name: String, value: String)] {
         let lines = [
@@ -183,17 +196,20 @@ struct UsageAnswer: ClusterAnswer {
             ("evictions", rateText(evictionsPerS)),
         ]
         let missing = [("no answer", printable(silent.joined(separator: ", ")))]
-        return lines + (silent.isEmpty ? [] : missing)
+        let flash = usesFlash ? [("on flash", byteText(flashBytes ?? 0))] : []
+        return lines + flash + (silent.isEmpty ? [] : missing)
     }
 
     var rows: Table? {
-        Table(["KEYS", ">ITEMS", ">BYTES", ">SHARE", ">HITS/S", ">EVICTIONS/S"], of: parts) {
-            [
-                $0.prefix + "*", "\($0.items)", byteText($0.bytes),
-                percentage(bytes > 0 ? $0.bytes / bytes : 0), decimal($0.hitsPerS, places: 0),
-                decimal($0.evictionsPerS, places: 0),
+        let headings = ["KEYS", ">ITEMS", ">BYTES", ">SHARE", ">HITS/S", ">EVICTIONS/S"]
+        return Table(headings + (usesFlash ? [">ON FLASH"] : []), of: parts) { part in
+            let cells = [
+                part.prefix + "*", "\(part.items)", byteText(part.bytes),
+                percentage(bytes > 0 ? part.bytes / bytes : 0), decimal(part.hitsPerS, places: 0),
+                decimal(part.evictionsPerS, places: 0),
             ]
-        }
+            return usesFlash ? cells + [byteText(part.flashBytes ?? 0)] : cells
+        }.fitted(to: columns, shortening: "KEYS")
     }
 }
 

@@ -76,6 +76,9 @@ public struct ClusterReport: Report {
     /// Adds the columns that only a wide table has.
     public mutating func widen() { answer.widen() }
 
+    /// Shortens the keys in the table, for a terminal of this width.
+    public mutating func fit(to columns: Int) { answer.fit(to: columns) }
+
     /// Shows nodes by their names in the table; the JSON keeps their addresses.
     public mutating func use(_ names: MemberNames) { answer.use(names) }
 

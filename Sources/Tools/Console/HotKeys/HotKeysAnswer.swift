@@ -5,6 +5,9 @@ struct HotKeysAnswer: ClusterAnswer {
     var hotKeys: [HotKeyRow]
     /// The nodes that did not reply, so their hot keys are missing from the list.
     var silent: [String]?
+    var columns: Int?
+
+    mutating func fit(to columns: Int) { self.columns = columns }
 
     mutating func use(_ names: MemberNames) {
         hotKeys = hotKeys.map { $0.using(names) }
@@ -27,7 +30,9 @@ struct HotKeysAnswer: ClusterAnswer {
                 row.stateText, row.owner, row.copies.isEmpty ? "-" : "\(row.copies.count)",
                 row.copies.isEmpty ? "-" : percentage(row.benefit ?? 0),
             ]
-        }
+        }.fitted(
+            to: columns, shortening: "KEY",
+            dropping: ["+-", "TTL", "SIZE", "READS/S", "BENEFIT", "OWNER"])
     }
 
     func text(after head: [(name: String, value: String)], styled: Bool) -> String {
