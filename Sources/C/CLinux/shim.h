@@ -214,6 +214,11 @@ static inline long kiln_aio_collect(unsigned long context, struct io_event *even
     return ended < 0 ? 0 : ended;
 }
 
+/// Swaps two files atomically (RENAME_EXCHANGE); returns 0, or -1 with `errno` set.
+static inline int kiln_exchange_files(const char *one, const char *other) {
+    return (int)syscall(SYS_renameat2, -100 /* AT_FDCWD */, one, -100, other, 2);
+}
+
 /// Allocates `count` bytes at `offset` without changing the file's length (FALLOC_FL_KEEP_SIZE).
 ///
 /// Returns 0 or the error number.

@@ -80,6 +80,9 @@ struct DataDirectory: ~Copyable {
     /// The path of the log.
     var logPath: String { directory.path(of: "raft") }
 
+    /// Reserves space in which the identity can be replaced on a full disk.
+    func reserve() throws(NodeError) { try directory.reserveSpare(of: Self.identityName) }
+
     /// Writes the identity durably.
     func store(_ identity: Identity) throws(NodeError) {
         try directory.replace(Self.identityName, with: identity.framed)

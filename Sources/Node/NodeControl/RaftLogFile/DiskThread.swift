@@ -1,16 +1,42 @@
 internal import ControlPlane
 internal import Glibc
 internal import NodeTransport
+internal import Primitives
 internal import Raft
+internal import Synchronization
+
+/// The state of the disk under a node's data directory.
+package enum DiskCondition: Equatable, Sendable {
+    case working
+    /// Only the reserved space is left.
+    case full
+    /// A write has failed or hangs, for this reason.
+    case failing(String)
+}
 
 /// Writes to disk on a separate thread, so that clients, gossip and heartbeats never wait for it.
 final class DiskThread: Sendable {
     enum Work: Sendable {
         case persist(RaftInstance.Persistence)
         case remember(Identity)
+        case rehearse
         case end
     }
 
+    /// The interval between trial writes, which cost an idle node one sync each.
+    private static let rehearsalInterval = Interval.seconds(10)
+    /// The time after which a write counts as hung; an election cannot wait half as long.
+    private static let hangTime = Interval.seconds(5)
+
+    private struct Health {
+        var condition = DiskCondition.working
+        /// The time at which a trial write was ordered; nil once one has ended.
+        var waitingSince: Instant?
+        /// Nil until the first check; a starting node writes enough without a trial.
+        var nextRehearsal: Instant?
+    }
+
+    private let health = Mutex(Health())
     private let mailbox: Mailbox<Work>
     private let cluster: ClusterShared
 
@@ -32,6 +58,24 @@ final class DiskThread: Sendable {
 
     /// Queues work; the control plane bounds the queue by waiting for its writes to finish.
     func add(_ work: Work) { mailbox.post(work) { _ in true } }
+
+    /// Orders a trial write if one is due, and returns what is known about the disk.
+    func check(at now: Instant) -> DiskCondition {
+        let (condition, isDue) = health.withLock { health -> (DiskCondition, Bool) in
+            if let since = health.waitingSince {
+                let isHung = now - since >= Self.hangTime
+                return (isHung ? .failing("a write hangs") : health.condition, false)
+            }
+            let due = health.nextRehearsal ?? now + Self.rehearsalInterval
+            health.nextRehearsal = due
+            guard now >= due else { return (health.condition, false) }
+            health.nextRehearsal = now + Self.rehearsalInterval
+            health.waitingSince = now
+            return (health.condition, true)
+        }
+        if isDue { add(.rehearse) }
+        return condition
+    }
 
     private struct Disk: ~Copyable {
         let directory: DataDirectory
@@ -61,20 +105,32 @@ final class DiskThread: Sendable {
                     case .persist(let persistence):
                         try context.disk?.log.write(persistence)
                         cluster.post(.persisted)
+                        if context.disk?.log.needsReserve == true {
+                            reserve(context, andTry: false)
+                        }
                     case .remember(let identity): try context.disk?.directory.store(identity)
+                    case .rehearse: reserve(context, andTry: true)
                     case .end: return
                     }
                 } catch {
-                    if case .logFileFailed(_, _, let code) = error,
-                        [ENOSPC, EDQUOT, EFBIG].contains(code)
-                    {
-                        cluster.post(.diskFull)
-                    } else {
-                        cluster.post(.diskFailed(error))
-                    }
+                    cluster.post(error.isFullDisk ? .diskFull : .diskFailed(error))
                     return
                 }
             }
         }
+    }
+
+    /// Renews the reserved space; a trial write also syncs, which would delay the log.
+    private func reserve(_ context: Context, andTry isTrial: Bool) {
+        var condition = DiskCondition.working
+        do throws(NodeError) {
+            try context.disk?.directory.reserve()
+            try context.disk?.log.reserve()
+            guard isTrial else { return }
+            try context.disk?.log.tryWriting()
+        } catch {
+            condition = error.isFullDisk ? .full : .failing("\(error)")
+        }
+        health.withLock { ($0.condition, $0.waitingSince) = (condition, nil) }
     }
 }

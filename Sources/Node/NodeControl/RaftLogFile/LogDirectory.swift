@@ -92,8 +92,15 @@ struct LogDirectory: ~Copyable {
         }
     }
 
-    /// Replaces a file atomically.
+    /// Replaces a file atomically; on a full disk, that needs its spare (``reserveSpare``).
     func replace(_ name: String, with bytes: [UInt8]) throws(NodeError) {
+        do throws(NodeError) { try replaceWithNewFile(name, bytes) } catch {
+            guard error.isFullDisk, try replaceWithSpare(name, bytes) else { throw error }
+        }
+        try synchronizeNames()
+    }
+
+    private func replaceWithNewFile(_ name: String, _ bytes: [UInt8]) throws(NodeError) {
         let temporary = path(of: name + Self.temporarySuffix)
         let file = Self.openWithRetry(temporary, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC)
         guard file >= 0 else {
@@ -104,7 +111,6 @@ struct LogDirectory: ~Copyable {
         guard calls.rename(temporary, path(of: name)) == 0 else {
             throw .logFileFailed(call: "rename", path: temporary, code: errno)
         }
-        try synchronizeNames()
     }
 
     /// The suffix of a file that is still being written.

@@ -3,6 +3,7 @@
 //   vote             term and vote; replaced as one
 //   snapshot         the newest snapshot; replaced as one
 //   log-0000..01     segments of the log, numbered without gaps; only the last one grows
+//   *.spare          space in which a file can be replaced on a full disk
 //
 // Records and their checksums are described by `RecordFrame` and in proto/raft.proto.
 
@@ -24,6 +25,8 @@ public struct RaftLogFile: ~Copyable {
 
     /// The size at which a new segment starts, so that old entries can be deleted after a snapshot.
     public static let segmentBytes = 4 << 20
+    /// The space kept for the log to grow, about 10,000 entries, and for the next snapshot.
+    static let reserveBytes = 1 << 20
 
     private let directory: LogDirectory
     private let segmentLimit: Int
@@ -33,6 +36,8 @@ public struct RaftLogFile: ~Copyable {
     private var fileBytes: Int
     private var lastIndex: UInt64
     private var failure: NodeError?
+    /// The segment and its length when space was last reserved, and whether that succeeded.
+    private var reserved: (segment: UInt64?, length: Int, isWhole: Bool) = (nil, 0, true)
 
     /// The state on disk when it was opened.
     public let state: RaftInstance.PersistedState
@@ -97,13 +102,43 @@ public struct RaftLogFile: ~Copyable {
         }
     }
 
+    /// True if writes have used up much of the space that ``reserve()`` allocated.
+    var needsReserve: Bool {
+        reserved.segment != segments.last?.number
+            || fileBytes - reserved.length > Self.reserveBytes / 4
+    }
+
+    /// Reserves space for votes, entries and a snapshot; a failure leaves the log intact.
+    mutating func reserve() throws(NodeError) {
+        reserved = (segments.last?.number, fileBytes, false)
+        try directory.reserveSpare(of: Self.voteName)
+        if let last = segments.last {
+            try directory.reserve(
+                fileBytes..<fileBytes + Self.reserveBytes, of: file,
+                directory.path(of: Self.name(last.number)))
+        }
+        try directory.reserveSpare(of: Self.snapshotName, bytes: Self.reserveBytes)
+        reserved.isWhole = true
+    }
+
+    /// Proves that the disk takes new writes, without changing the log.
+    mutating func tryWriting() throws(NodeError) {
+        do throws(NodeError) { try directory.tryWriting() } catch {
+            reserved.isWhole = false
+            throw error
+        }
+    }
+
     /// Appends entries in records of at most `WireLimits.entries`, syncing each record.
     private mutating func append(_ entries: [RaftInstance.Entry]) throws(NodeError) {
         var start = 0
         while start < entries.count {
             let end = min(start + WireLimits.entries, entries.count)
             let batch = Array(entries[start..<end])
-            if file < 0 || fileBytes >= segmentLimit { try beginSegment(resets: false) }
+            // On a full disk, only the present segment has space.
+            if file < 0 || fileBytes >= segmentLimit && reserved.isWhole {
+                try beginSegment(resets: false)
+            }
             try append(.batch(batch))
             lastIndex = batch[batch.count - 1].index
             let last = segments.count - 1
