@@ -220,6 +220,44 @@ tests:
         eval_time: 16m
         exp_samples:
           - {labels: 'ALERTS{alertname="KilnBackupsIncomplete",alertstate="firing",job="kiln",severity="warning"}', value: 1}
+  - name: KilnServingImpaired
+    interval: 1m
+    input_series:
+      - {series: 'kiln_status_level{job="kiln",instance="n1",topic="serving"}', values: '1x20'}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 6m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="KilnServingImpaired",alertstate="firing",job="kiln",severity="warning"}', value: 1}
+  - name: KilnResilienceImpaired
+    interval: 1m
+    input_series:
+      - {series: 'kiln_status_level{job="kiln",instance="n1",topic="resilience"}', values: '1x20'}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 16m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="KilnResilienceImpaired",alertstate="firing",job="kiln",severity="warning"}', value: 1}
+  - name: KilnDuplicateWrites
+    interval: 1m
+    input_series:
+      - {series: 'kiln_duplicate_writes{job="kiln",instance="n1"}', values: '1x20'}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 2m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="KilnDuplicateWrites",alertstate="firing",job="kiln",severity="warning"}', value: 1}
+  - name: KilnCertificateExpires
+    interval: 1m
+    input_series:
+      - {series: 'kiln_certificate_expiry_timestamp_seconds{job="kiln",instance="n1"}', values: '86400x20'}
+      - {series: 'kiln_certificate_expiry_timestamp_seconds{job="kiln",instance="plain"}', values: '0x20'}
+      - {series: 'kiln_certificate_expiry_timestamp_seconds{job="kiln",instance="renewed"}', values: '9000000x20'}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 2m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="KilnCertificateExpires",alertstate="firing",instance="n1",job="kiln",severity="warning"}', value: 1}
   - name: KilnDiskFull
     interval: 1m
     input_series:

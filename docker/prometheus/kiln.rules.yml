@@ -83,6 +83,12 @@ groups:
           runbook: >-
             Free space under --data-dir and restart the node. Until then the cluster may be down to one voter, and
             stops if that one fails; `kiln raft` lists the voters.
+      - alert: KilnCertificateExpires
+        expr: (kiln_certificate_expiry_timestamp_seconds > 0) - time() < 14 * 86400
+        labels: {severity: warning}
+        annotations:
+          summary: "A certificate of {{ $labels.instance }} expires within 14 days"
+          runbook: "New TLS connections fail from then on. Replace the certificate's file, and send the node SIGHUP."
       - alert: KilnFlashLosesValues
         expr: >-
           rate(kiln_flash_errors_total[5m]) > 0
@@ -97,6 +103,26 @@ groups:
 
   - name: kiln-cluster
     rules:
+      - alert: KilnServingImpaired
+        expr: max by (namespace, job) (kiln_status_level{topic="serving"}) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }} fails requests, or lacks a node or a link"
+          runbook: "Run `kiln status` on any node. It names the nodes, the cause and what to do."
+      - alert: KilnResilienceImpaired
+        expr: max by (namespace, job) (kiln_status_level{topic="resilience"}) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "The loss of one machine would cost {{ $labels.job }} more than it should"
+          runbook: "Run `kiln status` on any node. It checks the voters, their disks and machines, and the backups."
+      - alert: KilnDuplicateWrites
+        expr: max by (namespace, job) (kiln_duplicate_writes) == 1
+        labels: {severity: warning}
+        annotations:
+          summary: "A client of {{ $labels.job }} sends each write to several nodes, and can lose updates"
+          runbook: "Turn off its replication, such as memcache.session_redundancy in PHP. See docs/using/clients.md."
       - alert: KilnKeysUnprotected
         expr: max by (namespace, job) (kiln_keys_unprotected) == 1
         for: 15m

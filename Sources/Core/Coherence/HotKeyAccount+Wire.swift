@@ -68,6 +68,7 @@ extension CoherenceMessage.Load: ProtobufMessage {
         try fields.count(30, &clientKeys)
         try fields.count(31, &forwardedKeys)
         try fields.varint(32, &concerns)
+        try fields.part(33, &health)
         try fields.part(80, &near)
         try fields.parts(81, &writeWaits, limit: WriteWaits.limit)
     }

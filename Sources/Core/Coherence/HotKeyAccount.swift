@@ -78,6 +78,8 @@ extension CoherenceMessage {
         public var writeWaits: [WriteWaits] = []
         /// The node's own problems, one bit each.
         public var concerns: UInt64 = 0
+        /// The node's recent failures; nil from Kiln 0.3.0.
+        public var health: NodeHealth?
 
         /// Creates a load report with no traffic.
         public init() {}

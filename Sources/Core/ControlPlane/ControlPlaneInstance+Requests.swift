@@ -52,7 +52,7 @@ extension ControlPlaneInstance {
             }
             let isKnown =
                 swim.member(node) != nil || topology.memberIndex(of: node) != nil
-                || raft.configuration.members.contains(node)
+                || raft.configuration.members.contains(node) || state.addresses.lists(node)
             guard isKnown else { return refuse(.noSuchMember) }
             // Do not wait for the member's lease to expire. The leader keeps the new owners from
             // serving until it has.

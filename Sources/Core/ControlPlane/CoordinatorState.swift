@@ -42,6 +42,7 @@ public struct CoordinatorState: Equatable, Sendable {
     public mutating func apply(_ command: Command) -> Outcome {
         guard let topology else { return .unchanged(.noCluster) }
         if let outcome = applyBesideTable(command, topology.epoch) { return outcome }
+        defer { retireIfForgotten(command) }
         do throws(PlacementError) {
             guard let next = try topology.after(command)?.reviewingBackups(after: topology) else {
                 return .unchanged(.outdated)
@@ -52,6 +53,14 @@ public struct CoordinatorState: Equatable, Sendable {
             locks.dropWaiters { next.isMember($0.node, bootID: $0.bootID) }
             return .changed(epoch: next.epoch)
         } catch { return .unchanged(.impossible) }
+    }
+
+    /// Stops expecting a node after `kiln forget`, which mostly finds it removed already.
+    private mutating func retireIfForgotten(_ command: Command) {
+        guard case .remove(let node, _, .forgotten) = command, addresses.lists(node),
+            topology?.memberIndex(of: node) == nil
+        else { return }
+        addresses.retire(node)
     }
 
     /// Applies a prefix flush, leaving the routing table unchanged.
@@ -175,6 +184,7 @@ extension CoordinatorState {
         writer.varint(UInt64(addresses.routing.rawValue), field: 34)
         for node in addresses.retired { writer.presentFixed64(node.value, field: 35) }
         for entry in backups.entries { writer.part(entry, field: 36) }
+        for node in addresses.failed { writer.presentFixed64(node.value, field: 37) }
         for pin in pins.pins { writer.part(pin, field: 50) }
         for change in operatorOverrides.changes {
             writer.part(WrittenOverride(change), field: 55)
@@ -211,6 +221,7 @@ extension CoordinatorState {
                     try reader.expectRoom(
                         in: backups.entries.count, limit: HashRing.memberLimit, field)
                     backups.entries.append(try reader.part(field))
+                case 37: addresses.recordFailure(of: NodeID(try reader.fixed64(field)))
                 // Invalid pins and overrides are dropped.
                 case 50: _ = pins.set(try reader.part(field))
                 case 55:

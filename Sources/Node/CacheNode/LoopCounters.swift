@@ -97,6 +97,8 @@ enum LoopCounter: Int, CaseIterable {
     case ownerAnswered, ownerRefused, ownerSilent
     /// Requests forwarded to a node with a copy of the key, by outcome.
     case holderAnswered, holderRefused, holderSilent
+    /// Clients' keys that no node could serve, that no owner took, and that got no reply.
+    case ownerlessKeys, refusedKeys, unansweredKeys
     /// The highest CPU time of a storage command that grew an index, in nanoseconds.
     case indexGrowthPause
 }

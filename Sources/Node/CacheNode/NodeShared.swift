@@ -27,7 +27,8 @@ final class NodeShared: Sendable {
     /// The node's start time.
     private let started: ClockReading
     let rest: NodeRest
-    let processIdentifier: Int32
+    let health = HealthRecord()
+    var processIdentifier: Int32 { getpid() }
     let clientCount: ClientCount
     let warnings: ClientWarnings
     let flushes: LocalFlushes
@@ -111,7 +112,6 @@ final class NodeShared: Sendable {
         summaries = (0..<configuration.threads).map { _ in PublishedSummary() }
         started = clock.reading
         rest = NodeRest(at: clock.now)
-        processIdentifier = getpid()
         self.verbosity = verbosity
         accounts = try configuration.authFile.map { (path) throws(NodeError) in
             try Accounts(file: path, passwordKey: restart.accountKey)
@@ -217,6 +217,7 @@ final class NodeShared: Sendable {
         guard !isStopping.exchange(true, ordering: .relaxed) else { return }
         noteWork()
         for box in inboxes { box.post(.stop) }
+        hotKeys.wakeup.ring()
         authWorker.stop()
     }
 

@@ -41,6 +41,8 @@ public struct ClusterConfiguration: Equatable, Sendable {
     public var hasDrainTimeout = false
     /// The clients that get the first bytes of a late reply early (`--partial-replies`).
     public var partialReplies = PartialReplies.unix
+    /// True if a node that stopped in order is not expected back (`--ignore-stopped-nodes`).
+    public var ignoresStoppedNodes = false
     /// True if the items are in a file after a stop.
     package var keepsItems = false
 

@@ -131,6 +131,19 @@ public final class TLSContext: Sendable {
         kiln_tls_is_named(SSL_CTX_get0_certificate(pointer), name, UInt(name.utf8.count)) == 1
     }
 
+    /// The expiry of this endpoint's own certificate, in seconds since 1970; nil if it has none.
+    public var expiry: Int? {
+        guard let certificate = SSL_CTX_get0_certificate(pointer),
+            let origin = ASN1_TIME_set(nil, 0)
+        else { return nil }
+        defer { ASN1_TIME_free(origin) }
+        var (days, seconds): (Int32, Int32) = (0, 0)
+        guard ASN1_TIME_diff(&days, &seconds, origin, X509_get0_notAfter(certificate)) == 1 else {
+            return nil
+        }
+        return max(0, Int(days) * 86_400 + Int(seconds))
+    }
+
     /// The names in this endpoint's own certificate, separated by spaces.
     public var names: String { Self.names(of: SSL_CTX_get0_certificate(pointer)) }
 

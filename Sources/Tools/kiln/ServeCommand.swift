@@ -40,6 +40,7 @@ struct ServeCommand: ParsableCommand {
         fills.apply(to: &node)
         node.cluster = try cluster.configuration
         if let clients = network.partialReplies { node.cluster?.partialReplies = clients }
+        node.cluster?.ignoresStoppedNodes = process.ignoreStoppedNodes
         try survival.apply(to: &node)
         if node.cluster == nil && node.unixSocketPath != nil { node.listen = [] }
         process.apply(to: &node)
@@ -312,6 +313,13 @@ struct ProcessOptions: ParsableArguments {
                 + " up to 64 times.",
             valueName: "prefix"))
     var usagePrefixes: [UsagePrefix] = []
+
+    @Flag(
+        help: """
+            Give no warning in `kiln status` about nodes that stopped in order and have not \
+            returned. For clusters that scale down with SIGTERM instead of `kiln leave`.
+            """)
+    var ignoreStoppedNodes = false
 
     @Flag(
         name: [.customShort("i"), .customLong("license")],

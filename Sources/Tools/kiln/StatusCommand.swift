@@ -1,5 +1,7 @@
 import ArgumentParser
 import Console
+import Glibc
+import ToolClient
 
 /// `kiln status`: says how the cache is.
 struct StatusCommand: ParsableCommand {
@@ -12,24 +14,62 @@ struct StatusCommand: ParsableCommand {
             node does not serve its keys.
             """)
 
-    @OptionGroup var options: QueryOptions
+    /// The form of the output.
+    enum Format: String, ExpressibleByArgument, CaseIterable { case table, json, nagios }
+
+    @OptionGroup var server: ServerOption
+
+    @Option(
+        name: [.customShort("o"), .customLong("output")],
+        help: "Output format. nagios follows the monitoring plugins, and exits with 0 to 3.")
+    var output = Format.table
+
+    @OptionGroup var client: ClientSecurityOptions
 
     func run() throws {
-        var code: Int32 = 0
-        try options.show { (client, server) throws(ConsoleError) in
-            let report = try StatusReport(
-                try client.ask(["status"]), from: server, options: repeated)
-            code = report.exitCode
-            return report
+        let code = try reporting { () throws(ConsoleError) -> Int32 in
+            guard output != .nagios else { return try runAsPlugin() }
+            let report = try ask()
+            try (output == .json ? OutputFormat.json : .table).show(report)
+            return report.exitCode
         }
         if code != 0 { throw ExitCode(code) }
     }
 
+    private func runAsPlugin() throws(ConsoleError) -> Int32 {
+        var result: (output: String, code: Int32)
+        do throws(ConsoleError) {
+            let report = try ask()
+            result = (report.pluginOutput, report.exitCode)
+        } catch { result = StatusReport.pluginResult(of: error) }
+        try Terminal.write(result.output)
+        return result.code
+    }
+
+    private func ask() throws(ConsoleError) -> StatusReport {
+        let address = try server.address(client)
+        do throws(ConsoleError) {
+            var connection = try MemcachedClient(to: address)
+            return try StatusReport(
+                try connection.ask(["status"]), from: address, options: repeated)
+        } catch {
+            let explained = error.explained(at: address, command: "status")
+            guard case .cannotConnect = error, let path = nearSocket else { throw explained }
+            throw .explained(
+                error, text: "\(explained); for this machine's near node, give --server \(path)")
+        }
+    }
+
+    /// The socket of this machine's near node, if there is one and no server was chosen.
+    private var nearSocket: String? {
+        guard server.server == nil, ClientVariable.server.value == nil else { return nil }
+        return access(NearCommand.defaultPath, F_OK) == 0 ? NearCommand.defaultPath : nil
+    }
+
     /// The options with which another command reaches the same node.
     private var repeated: String {
-        let client = options.client
         let values = [
-            ("server", options.server.server), ("ca-file", client.authorities),
+            ("server", server.server), ("ca-file", client.authorities),
             ("cert", client.certificate), ("key", client.key), ("user", client.user),
             ("password-file", client.passwordFile),
         ]

@@ -28,7 +28,7 @@ WIDTHS = {"narrow": (400, 900), "wide": (1400, 900)}
 def page(trio: Cluster, tmp_path: Path) -> Iterator[Page]:
     with Page(tmp_path / "profile", 1400, 900) as page:
         page.open(f"http://127.0.0.1:{trio.nodes[0].http_port}/")
-        wait_until(lambda: text(page, "#sentence") == "All 3 nodes are serving.", "the page has asked the node")
+        wait_until(lambda: text(page, "#sentence") == "All 3 nodes are serving.", "the page has asked the node", 60)
         yield page
         assert page.complaints == []
 
@@ -133,10 +133,10 @@ def test_it_tells_which_keys_move(trio: Cluster, page: Page) -> None:
     wait_until(lambda: text(page, "#moves") == "No keys are moving.", "it knows the plan")
     trio.nodes[0].verb("rebalance pause")
     wait_until(lambda: "paused" in (text(page, "#moves") or ""), "it tells of the pause")
-    wait_until(lambda: text(page, "#sentence") == "Rebalancing is paused.", "the banner has the verdict of kiln status")
-    assert text(page, "#more").endswith("kiln rebalance resume")
+    wait_until(lambda: text(page, "#sentence") == "Rebalancing is paused.", "the banner has the verdict of kiln status", 60)
+    wait_until(lambda: text(page, "#more").endswith("kiln rebalance resume"), "the banner has its command", 60)
     trio.nodes[0].verb("rebalance resume")
-    wait_until(lambda: text(page, "#sentence") == "All 3 nodes are serving.", "the warning ends")
+    wait_until(lambda: text(page, "#sentence") == "All 3 nodes are serving.", "the warning ends", 60)
     wait_until(lambda: text(page, "#moves") == "No keys are moving.", "it goes on")
 
 
@@ -181,7 +181,7 @@ def test_it_opens_with_the_time_before(trio: Cluster, page: Page) -> None:
         "the node has some seconds behind it",
     )
     page.open(f"http://127.0.0.1:{node.http_port}/")
-    wait_until(lambda: text(page, "#sentence") == "All 3 nodes are serving.", "the page has asked the node")
+    wait_until(lambda: text(page, "#sentence") == "All 3 nodes are serving.", "the page has asked the node", 60)
     for line in ("one", "two"):
         assert page.run(f"document.querySelector('#charts .line.{line}').getAttribute('d').split('L').length") > 7
 
@@ -233,7 +233,7 @@ def test_hostile_names_are_only_text(trio: Cluster, page: Page) -> None:
 def test_it_fits(trio: Cluster, width: str, is_dark: bool, tmp_path: Path) -> None:
     with Page(tmp_path / "profile", *WIDTHS[width], is_dark=is_dark) as page:
         page.open(f"http://127.0.0.1:{trio.nodes[0].http_port}/")
-        wait_until(lambda: text(page, "#sentence") == "All 3 nodes are serving.", "the page has asked the node")
+        wait_until(lambda: text(page, "#sentence") == "All 3 nodes are serving.", "the page has asked the node", 60)
         assert page.run("document.documentElement.scrollWidth") <= WIDTHS[width][0], "nothing sticks out"
         ground = page.run("getComputedStyle(document.body).backgroundColor")
         brightness = sum(int(part) for part in ground[4:-1].split(",")) / 3

@@ -62,6 +62,7 @@ def test_scaling(release):
     for replicas in (5, 3, 5, 3):
         with play(release, f"scale to {replicas}"):
             release.upgrade({"replicas": replicas})
+        wait_until(lambda: release.ask("status")["checks"][0]["level"] == "ok", "no pod is missed", 60)
     assert release.pods == first
 
 

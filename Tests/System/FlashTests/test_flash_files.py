@@ -18,7 +18,7 @@ from blackbox.waiting import wait_until
 from pages import api, metrics
 
 KEYS = flash.names("key:", 500)
-WARNING = "Flash is missing, failing or too slow"
+WARNING = "The flash file of"
 
 
 def refusal(*flags: str) -> tuple[int, str]:

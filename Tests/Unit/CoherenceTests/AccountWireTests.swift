@@ -37,6 +37,13 @@ import Testing
         (near.savedBytes, near.copies) = (4.5, 5)
         account.load.near = near
         account.load.concerns = 9
+        var health = NodeHealth()
+        (health.outcomes.requests, health.outcomes.ownerless, health.outcomes.refused) = (1, 2, 3)
+        (health.outcomes.unanswered, health.outcomes.soft, health.outcomes.writes) = (4, 5, 6)
+        (health.outcomes.withoutMemory, health.unreachable) = (7, [NodeID(8)])
+        (health.certificateExpiry, health.flashBytes, health.flashLimitBytes) = (9, 10, 11)
+        health.flashProblem = "is slow"
+        account.load.health = health
         account.load.writeWaits = [.init(holder: NodeID(.max), writes: 0.5, nanoseconds: 1e5)]
         var key = CoherenceMessage.Account.Key([107, 0, 255])
         (key.reads, key.writes, key.hits, key.misses) = (1.5, 2.5, 3.5, 4.5)
@@ -77,6 +84,11 @@ import Testing
                 sampling_period: 8 connections: 5 live_bytes: 6 limit_bytes: 17592186044416
                 loops: 0.5 loops: 1 loops: 0.25 soft_answers: 12 owed_deletes: 3
                 client_keys: 900 forwarded_keys: 40 concerns: 9
+                health {
+                  requests: 1 ownerless: 2 refused: 3 unanswered: 4 soft: 5 writes: 6
+                  without_memory: 7 unreachable: 8 certificate_expiry: 9 flash_bytes: 10
+                  flash_limit_bytes: 11 flash_problem: "is slow"
+                }
                 near {
                   memory_reads: 1.5 socket_reads: 2.5 forwarded_reads: 3.5 saved_bytes: 4.5
                   copies: 5

@@ -80,6 +80,23 @@ import Testing
         #expect(cluster["b"].instance.state.addresses.retired.isEmpty)
     }
 
+    @Test(arguments: [Departure.left, .died])
+    func aRemovedNodeIsMissedUntilItIsForgotten(departure: Departure) throws {
+        var state = try formed()["b"].instance.state
+        let node = try #require(state.topology?.members.last)
+        func missing() throws -> [NodeID] {
+            state = try CoordinatorState(snapshot: state.protobuf)
+            return state.addresses.missing(from: try #require(state.topology)).map(\.id)
+        }
+        // This names another process, so the member is still expected.
+        _ = state.apply(.remove(node.id, bootID: 0, .forgotten))
+        _ = state.apply(.remove(node.id, bootID: node.bootID, departure))
+        #expect(try missing() == [node.id])
+        #expect(state.addresses.failed == (departure == .died ? [node.id] : []))
+        _ = state.apply(.remove(node.id, bootID: 0, .forgotten))
+        #expect(try missing().isEmpty)
+    }
+
     @Test func aNodeThatWasCutOffReopensNothing() throws {
         var cluster = try formed()
         cluster.isolated = ["c"]

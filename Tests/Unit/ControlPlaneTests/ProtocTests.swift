@@ -30,6 +30,7 @@ import Testing
             .forgetItems(ClientAddress(member("b"), isOpen: true), .auto),
             .steer(.drain(.init(Member.id(ofName: "a"), bootID: 1))),
             .steer(.weigh(.init(Member.id(ofName: "a"), 3))),
+            .admit(member("d")), .remove(Member.id(ofName: "d"), bootID: 1, .died),
             .admit(member("c")), .backUp(adding: [[1]], removing: []),
         ] as [Command] { _ = state.apply(command) }
         let backup = try #require(state.topology?.backups.first)

@@ -77,6 +77,29 @@ import Testing
         ]
     }
 
+    @Test(arguments: AfterOutage.allCases)
+    func thePredictedLossIsWhatIsOwnedOrForgotten(setting: AfterOutage) throws {
+        let followed = try ["", "key:"].map { try crossed(following(prefix: $0).planned)[1] }
+        for table in try followed + [cluster(.xxh3, .auto), cluster(.ketama, .auto)] {
+            let topology = try setting.applied(to: table)
+            let (node, routes) = (topology.members[1], try RoutingTable(topology, for: NodeID(0)))
+            var lost = Set(
+                keys.indices.filter { number in
+                    let key = keys[number]
+                    return routes.route(key.span.bytes, KeyHash(of: key.span.bytes)).owner == 1
+                })
+            if topology.forgetsItems(of: node) {
+                let next = try topology.forgettingItems(of: node, setting, mayReturn: false)
+                lost.formUnion(try forgotten(in: next))
+            }
+            let predicted = try topology.lostShares(of: [[node]])[0]
+            let share = Double(lost.count) / Double(keys.count)
+            #expect(predicted > share - 0.04)
+            // The prediction also covers keys without the prefix, which this test lacks.
+            if !topology.hasKeyPrefixes { #expect(predicted < share + 0.04) }
+        }
+    }
+
     @Test(arguments: [AfterOutage.auto, .forget])
     func followedKeysAreForgottenByTheirHome(setting: AfterOutage) throws {
         let (planned, function) = try following(prefix: "key:1")

@@ -27,11 +27,23 @@ public struct AddressBook: Equatable, Sendable {
     public private(set) var entries: [ClientAddress] = []
     /// The way in which clients choose among the addresses, as the leaders have seen it.
     public internal(set) var routing = ClientRouting.unknown
-    /// The nodes that `kiln leave` has removed, which clients are not expected to ask again.
+    /// The nodes that `kiln leave` or `kiln forget` has removed, which are not expected back.
     public private(set) var retired: [NodeID] = []
+    /// The removed members that had failed, rather than stopped in order.
+    public private(set) var failed: [NodeID] = []
 
     /// Creates an empty book.
     public init() {}
+
+    /// Returns the removed members that are expected back, and that no member has replaced.
+    public func missing(from topology: Topology) -> [Member] {
+        entries.filter { entry in
+            !retired.contains(entry.member.id) && !topology.members.contains(where: entry.isServed)
+        }.map(\.member)
+    }
+
+    /// Returns true if the book has the address of a node.
+    func lists(_ node: NodeID) -> Bool { entries.contains { $0.member.id == node } }
 
     /// Returns the earlier processes with this one's name or address, whose clients it takes over.
     ///
@@ -57,11 +69,13 @@ public struct AddressBook: Equatable, Sendable {
             guard !before.lists(member.id, bootID: member.bootID) else { return }
             entries.removeAll { $0.isServed(by: member) }
             retired.removeAll { $0 == member.id }
-        case .remove(let id, let bootID, _):
+            failed.removeAll { $0 == member.id }
+        case .remove(let id, let bootID, let departure):
             guard let member = before.members.first(where: { $0.id == id }), !member.isNear,
                 !entries.contains(where: { $0.member.id == id && $0.member.bootID > bootID })
             else { return }
             record(ClientAddress(member, isOpen: true))
+            if departure.mayReturn { recordFailure(of: id) }
         case .forgetItems(let address, _, _): record(address)
         // Nothing is sampled from now on, so the verdict could never be corrected.
         case .followMode(.off): routing = .unknown
@@ -75,6 +89,11 @@ public struct AddressBook: Equatable, Sendable {
     /// Records that an operator is removing a node for good.
     mutating func retire(_ node: NodeID) {
         retired = retired.filter { $0 != node }.suffix(Self.limit - 1) + [node]
+    }
+
+    /// Records that a member was removed because it had failed.
+    mutating func recordFailure(of node: NodeID) {
+        failed = failed.filter { $0 != node }.suffix(Self.limit - 1) + [node]
     }
 
     /// Adds an address, replacing the entry of the same name.

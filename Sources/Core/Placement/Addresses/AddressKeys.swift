@@ -94,14 +94,14 @@ public struct AddressKeys {
     }
 
     /// The arcs for which it is known at which address clients ask.
-    private var followedArcs: [Arc] {
+    var followedArcs: [Arc] {
         if topology.placement.clientsComputeOwners { return [.positions(after: 0, through: 0)] }
         let homes = topology.crossing.flatMap { $0.hasBegun ? $0.homes : nil } ?? topology.homes
         return homes.members.flatMap(topology.homeArcs)
     }
 
     /// Returns the arcs that clients are known to ask for at this address.
-    private func ownArcs() throws(PlacementError) -> [Arc] {
+    func ownArcs() throws(PlacementError) -> [Arc] {
         guard !topology.placement.clientsComputeOwners else { return try ketamaArcs() }
         guard topology.crossing?.hasBegun != true else { return topology.homeArcs(of: member.id) }
         // The samples leave open where exactly a client's ring changes from one node to the next.

@@ -38,7 +38,7 @@ public struct PositionFunction: Sendable {
     private var prefixes: [UInt8] = []
     private var names: [MurmurState] = []
     /// The number of positions in each rule's part of the ring.
-    private let partWidth: UInt64
+    let partWidth: UInt64
 
     /// Creates a function from rules in any order.
     ///

@@ -26,7 +26,7 @@ public struct ReceivedCommand {
 
     /// The data block without its line ending, which must have arrived.
     @inlinable @inline(__always)
-    var value: UnsafeRawBufferPointer {
+    public var value: UnsafeRawBufferPointer {
         UnsafeRawBufferPointer(
             start: input.baseAddress.unsafelyUnwrapped + (start &+ command.pointee.lineCount),
             count: command.pointee.valueCount)

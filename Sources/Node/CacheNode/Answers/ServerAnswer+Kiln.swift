@@ -21,7 +21,7 @@ extension ServerAnswer {
         case "hotkeys": answerHotKeys()
         case "top": answerTop()
         case "status" where words.count == 1:
-            guard shared.hotKeys.isOn else {
+            guard shared.gathersReports else {
                 return answer(ClusterStatus(StatusFacts(shared, nil)).json)
             }
             ask(.list(StatusFacts.question), .status)

@@ -31,6 +31,7 @@ extension DataLoop {
         if isClustered {
             countClientKeys(lookups)
             if oneHop.sampler.passes(count) { sampleClientKeys() }
+            if batch.hasValues { sampleWrites() }
         }
         for position in 0..<count { execute(batch.entries + position) }
         sendGathered()

@@ -84,8 +84,14 @@ extension DataLoop {
             fillMilliseconds: fillMilliseconds, reply: &clients.reply)
         var isAnswered = false
         switch outcome {
-        case .cut: return clients.closeCutConnections(&router)
-        case .refused: break
+        case .cut:
+            counters.add(.ownerlessKeys, 1)
+            return clients.closeCutConnections(&router)
+        case .refused:
+            // A peer counts its refused requests itself, but takes one key of several for a miss.
+            if !connection.pointee.isPeer || step.form == .innerKey || step.form == .lastKey {
+                counters.add(.ownerlessKeys, 1)
+            }
         case .forwarded, .awaitsFill:
             countClientKey(of: entry)
             counters.add(.forwardedKeys, 1)

@@ -7,6 +7,7 @@ internal import NodeControl
 internal import Placement
 internal import Primitives
 internal import Routing
+internal import Storage
 
 extension DataLoop {
     /// Records the request just executed on `key` as a sample for hot-key detection.
@@ -87,5 +88,38 @@ extension DataLoop {
                 connection: UInt64(truncatingIfNeeded: connection.pointee.number),
                 isFromPeer: connection.pointee.isPeer)
         }
+    }
+}
+
+// MARK: Duplicate writes
+
+extension DataLoop {
+    /// Shows the batch's writes of sampled keys to ``DuplicateWrites``, before they are executed.
+    @inline(never)
+    func sampleWrites() {
+        let mask = shared.health.writeMask
+        for entry in batch.entries..<batch.entries + batch.count
+        where entry.pointee.hash.value & mask == 0 {
+            guard entry.pointee.verb == .set || entry.pointee.verb == .metaSet else { continue }
+            switch entry.pointee.step {
+            case .command(let local), .binary(let local): sampleWrite(entry, local)
+            default: break
+            }
+        }
+    }
+
+    private func sampleWrite(_ entry: UnsafeMutablePointer<BatchEntry>, _ local: LocalCommand) {
+        let (hash, time) = (entry.pointee.hash, now.instant)
+        let isOverwrite = shards.withShard(Int(entry.pointee.shard)) { shard in
+            let key = local.key.bytes
+            return shard.store.find(key.bytes, hash: hash, at: time, notBefore: local.notBefore)
+                != nil
+        }
+        let value = received(entry, local.command, local.lineStart).value
+        let write = DuplicateWrites.Write(
+            key: hash.value, value: KeyHash(of: value.bytes).value,
+            entry: windows[Int(entry.pointee.window)].connection.pointee.node,
+            isOverwrite: isOverwrite)
+        shared.health.record(write, at: time)
     }
 }

@@ -327,6 +327,7 @@ struct DataLoop: ~Copyable {
             traffic.countRanges(router, at: time.instant)
             oneHop.publish(to: counters, shared.cluster?.samples, loop: number, at: time.instant)
             shared.publishSummary(of: number, at: time.instant)
+            traffic.reviewHealth(&clients, &router)
             sampling.sampleItems(of: shards, at: time.instant)
             // An append reads its value back even if the router is not active.
             shared.shards.flash?.startReads()

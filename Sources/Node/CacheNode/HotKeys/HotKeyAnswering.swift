@@ -98,6 +98,10 @@ struct HotKeyAnswering {
     ) {
         switch request.question {
         case .list(let question):
+            // Compute this here, so that it does not hold up the event loop that replies.
+            if question.isForStatus, let topology = shared.topology {
+                shared.health.worstLoss(in: topology)
+            }
             request.complete(
                 HotKeyReport(accounts, question) { shared.hotKeys.name($0) })
         case .key(_, let owner):

@@ -18,10 +18,20 @@ enum HotKeyMerger {
     /// deliver its report.
     private static let delayNanoseconds: Int64 = 10_000_000
 
-    /// Starts the thread; returns nil if hot-key detection is off.
+    /// Starts the thread; returns nil on a standalone node without hot-key detection.
     static func start(_ shared: NodeShared) throws(NodeError) -> pthread_t? {
-        guard shared.hotKeys.isOn else { return nil }
-        return try NodeThread.start("kiln-hot-keys") { HotKeyMerger.run(shared) }
+        guard shared.gathersReports else { return nil }
+        return try NodeThread.start("kiln-hot-keys") {
+            if shared.hotKeys.isOn { HotKeyMerger.run(shared) } else { HotKeyMerger.answer(shared) }
+        }
+    }
+
+    /// Only gathers the nodes' reports for `kiln status`, until the node stops.
+    private static func answer(_ shared: NodeShared) {
+        var answering = HotKeyAnswering(shared)
+        answering.run(
+            until: shared.isStopping.load(ordering: .relaxed)
+                ? 0 : (shared.clock.now + .seconds(60)).nanoseconds)
     }
 
     private static func run(_ shared: NodeShared) {
@@ -125,4 +135,9 @@ enum HotKeyMerger {
             shared.logger.notice("\(left) more decisions about hot keys were not logged")
         }
     }
+}
+
+extension NodeShared {
+    /// True if the hot-key thread runs, which also collects the other nodes' reports.
+    var gathersReports: Bool { hotKeys.isOn || cluster != nil }
 }

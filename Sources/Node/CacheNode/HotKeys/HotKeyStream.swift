@@ -249,6 +249,7 @@ extension CoherenceMessage.Load {
         liveBytes = totals.store.liveBytes
         limitBytes = shared.shards.pool.limitBytes
         concerns = NodeConcerns(of: shared, connections: connections).rawValue
+        health = NodeHealth(of: shared)
         guard let outages = shared.cluster?.outages else { return }
         (softAnswers, owedDeletes) = outages.use {
             (Int(clamping: $0.earlyAnswers + $0.lateAnswers), $0.count)

@@ -157,6 +157,7 @@ extension NodeView {
         list.addMemcached(shared, totals)
         list.addKiln(self, totals)
         list.addCluster(shared)
+        list.addStatus(shared)
         list.addStandardProcess(shared)
         return list.metrics
     }

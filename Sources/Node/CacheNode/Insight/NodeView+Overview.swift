@@ -70,7 +70,7 @@ extension NodeView {
         json.add("voters", figures.voters.voters)
         json.add("members", members)
         json.add("serve_lease_ms", Int(max(0, left) / 1_000_000))
-        json.add("unprotected_because", optional: figures.problems.unprotectedKeys?.reason)
+        json.add("unprotected_because", optional: figures.problems.unprotectedKeys)
         json.add("protected_share", optional: figures.problems.protection?.reportedShare)
         return json
     }

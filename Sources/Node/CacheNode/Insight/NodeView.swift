@@ -85,7 +85,7 @@ public struct NodeView: Sendable {
         let request = HotKeyRequest(.list(StatusFacts.question)) { report in
             then { .json(ClusterStatus(StatusFacts(shared, report)).json.description) }
         }
-        guard shared.hotKeys.isOn else {
+        guard shared.gathersReports else {
             return then { .json(ClusterStatus(StatusFacts(shared, nil)).json.description) }
         }
         if !shared.hotKeys.ask(request) { then { .unavailable(Self.busy) } }

@@ -99,7 +99,11 @@ final class LoopHost: RouterHost {
             shared.noteWork()
             shared.hotKeys.put(heat, of: message.sender)
         case .inquiry(let inquiry):
-            guard shared.hotKeys.isOn else { return .account(.init(number: inquiry.number)) }
+            guard shared.hotKeys.isOn else {
+                var account = CoherenceMessage.Account(number: inquiry.number)
+                account.load.addTotals(of: shared)
+                return .account(account)
+            }
             shared.hotKeys.ask(inquiry, of: message.sender)
         case .account(let account): shared.hotKeys.enqueueReply(account, of: message.sender)
         case .decided(let decisions):

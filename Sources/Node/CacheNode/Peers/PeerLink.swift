@@ -19,6 +19,8 @@ final class PeerLink: PeerConnection {
     let slot: Int
     /// The time of the last received bytes.
     @exclusivity(unchecked) var receivedAt = Instant(nanoseconds: 0)
+    /// The time at which a reply was last found to become overdue.
+    private var overdueAt = Instant.distantPast
 
     init(_ caller: PeerCaller, to member: Member, _ output: SendBuffer, slot: Int) {
         id = member.id
@@ -31,6 +33,16 @@ final class PeerLink: PeerConnection {
     /// failed.
     func isHeard(at now: Instant) -> Bool {
         state == .open && now.nanoseconds - receivedAt.nanoseconds < Self.pauseNanoseconds
+    }
+
+    /// Returns the time for which a reply has been overdue.
+    ///
+    /// Even an idle link asks for the peer's clock. The time counts from the first call that misses
+    /// the reply, so that a loop does not blame the peer for a stall of its own.
+    func measureSilence(at now: Instant) -> Interval {
+        guard now - receivedAt > ClockOffset.refreshInterval else { return .zero }
+        if overdueAt < receivedAt { overdueAt = now }
+        return now - overdueAt
     }
 
     /// The bytes that the partly received frame still lacks, as far as they are worth one read.

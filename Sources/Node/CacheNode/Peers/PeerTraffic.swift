@@ -32,6 +32,8 @@ struct PeerTraffic: ~Copyable {
     var nextCensus = Instant(nanoseconds: 0)
     /// The earliest time for the next request for a new epoch.
     var nextEpochRequest = Instant(nanoseconds: 0)
+    /// The time of the next search for silent links.
+    var nextHealthReview = Instant(nanoseconds: 0)
 
     init(_ clients: borrowing LoopClients, _ parser: RequestParser) {
         shared = clients.shared
@@ -165,7 +167,10 @@ extension LoopCounters {
         add(.forwardedReads, Int(request.readKeys))
         let waited = max(0, request.endedAt.nanoseconds - request.beganAt.nanoseconds)
         if request.wasResent { raise(.longestResent, to: UInt64(waited)) }
-        guard request.result == .answered else { return }
+        guard request.result == .answered else {
+            let keys = Int(max(request.readCount, request.readKeys))
+            return add(request.result == .refused ? .refusedKeys : .unansweredKeys, keys)
+        }
         record(
             CommandGroup(request.verb), request.isToHolder ? .holder : .owner,
             nanoseconds: UInt64(waited), count: Int(request.readCount))

@@ -193,6 +193,9 @@ extension Statistic {
             .metric(
                 "kiln_forwarded_keys_total",
                 "Client keys that were sent to another node. The rest took one hop.")),
+        Statistic(.loop(.ownerlessKeys), .counter),
+        Statistic(.loop(.refusedKeys), .counter),
+        Statistic(.loop(.unansweredKeys), .counter),
         Statistic(.loop(.clientKeyRate), .gauge),
         Statistic(.loop(.forwardedKeyRate), .gauge),
         Statistic(

@@ -6,7 +6,11 @@ internal import Primitives
 /// The answer to one question about a cache.
 struct StatusCheck: Equatable {
     /// The seriousness of a finding.
-    enum Level: Comparable { case ok, warning, critical }
+    enum Level: Int, Comparable {
+        case ok, warning, critical
+
+        static func < (one: Self, other: Self) -> Bool { one.rawValue < other.rawValue }
+    }
 
     /// The question's short name, which is empty until ``ClusterStatus`` sets it.
     var topic = ""
@@ -18,7 +22,9 @@ struct StatusCheck: Equatable {
     /// The arguments of a `kiln` command that cures the problem, or that shows its cause.
     var command: String?
 
-    static func ok(_ finding: String) -> Self { Self(finding: finding) }
+    static func ok(_ finding: String, _ advice: String = "") -> Self {
+        Self(finding: finding, advice: advice)
+    }
 
     static func warning(_ finding: String, _ advice: String, run command: String? = nil) -> Self {
         Self(level: .warning, finding: finding, advice: advice, command: command)
@@ -33,7 +39,7 @@ struct ClusterStatus {
     init(_ facts: StatusFacts) {
         let topics: [(String, [StatusCheck])] = [
             ("serving", facts.serving), ("resilience", facts.resilience),
-            ("freshness", [facts.freshness]), ("hot-keys", [facts.heat]),
+            ("freshness", facts.freshness), ("hot-keys", [facts.heat]),
             ("capacity", facts.capacity), ("versions", [facts.versions]),
             ("security", facts.security),
         ]

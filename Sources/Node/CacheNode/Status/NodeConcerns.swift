@@ -2,6 +2,7 @@
 internal import NodeControl
 internal import NodeTransport
 internal import Placement
+internal import Primitives
 internal import Synchronization
 internal import NodeMemory
 
@@ -16,6 +17,14 @@ struct NodeConcerns: OptionSet, Sendable {
     static let plainPasswords = Self(rawValue: 16)
     static let plainLinks = Self(rawValue: 32)
     static let badFlash = Self(rawValue: 64)
+    static let diskOnReserve = Self(rawValue: 128)
+    static let failingDisk = Self(rawValue: 256)
+    static let noLease = Self(rawValue: 512)
+    static let duplicateWrites = Self(rawValue: 1_024)
+    // These three describe how clients connect, and are no problems by themselves.
+    static let remoteClients = Self(rawValue: 2_048)
+    static let plainClients = Self(rawValue: 4_096)
+    static let noPasswords = Self(rawValue: 8_192)
 }
 
 extension NodeConcerns {
@@ -30,7 +39,7 @@ extension NodeConcerns {
         if connections * 20 >= shared.live.connectionLimit.load(ordering: .relaxed) * 19 {
             insert(.connectionLimit)
         }
-        if shared.shards.flash?.hasProblem ?? (shared.configuration.flash != nil) {
+        if shared.shards.flash.map({ $0.problem != nil }) ?? (shared.configuration.flash != nil) {
             insert(.badFlash)
         }
         let exposed = ProtectedMode.exposed(shared.listeners, shared.configuration)
@@ -41,8 +50,19 @@ extension NodeConcerns {
             insert(.noLogin)
         }
         if !exposed.unencrypted.isEmpty { insert(.plainPasswords) }
+        if isOpen { insert(.remoteClients) }
+        if shared.accounts == nil || isLoginOptional { insert(.noPasswords) }
+        let relevant = shared.listeners.filter { !isOpen || !$0.isLocal }
+        if shared.transition.allowsPlaintext || !relevant.allSatisfy(\.usesTLS) {
+            insert(.plainClients)
+        }
         guard let cluster = shared.cluster else { return }
-        if cluster.metrics.withLock({ $0.problems.isDiskFull }) { insert(.fullDisk) }
+        let (isFull, disk) = cluster.metrics.withLock { ($0.problems.isDiskFull, $0.problems.disk) }
+        if isFull { insert(.fullDisk) }
+        if disk != .working { insert(disk == .full ? .diskOnReserve : .failingDisk) }
+        let now = shared.clock.now
+        if cluster.lease.end <= now { insert(.noLease) }
+        if shared.health.hasDuplicateWrites(at: now) { insert(.duplicateWrites) }
         let host = cluster.member.peer.host
         let isRemote = host != "localhost" && !PeerAddress(numbers: host).isOfThisMachine
         if isRemote, cluster.tls?.allowsPlain ?? true { insert(.plainLinks) }

@@ -1,111 +1,14 @@
-// The rules and the wording of `kiln status`.
+// The checks of hot keys, capacity, versions and security, and the wording that all checks share.
 internal import Coherence
 internal import NodeControl
 internal import NodeTransport
-internal import ControlPlane
 
 extension StatusFacts {
     /// The requests per second below which no key overloads a node.
     private static let leastHeat = 1_000.0
 
-    /// The number of members that have not left, without near nodes.
-    private var present: Int {
-        cluster?.members.reduce(0) { $0 + ($1.state == "left" ? 0 : $1.count) } ?? 1
-    }
-
-    /// Says whether every key is served.
-    var serving: [StatusCheck] {
-        let down = cluster?.down ?? []
-        let names = down.map { "\($0.name) is \($0.state)" }.joined(separator: ", ")
-        if let reasonNotReady {
-            let advice = Self.sentence(reasonNotReady) + (down.isEmpty ? "" : " \(names).")
-            return [
-                StatusCheck(level: .critical, finding: "This node is not serving.", advice: advice)
-            ]
-        }
-        var checks: [StatusCheck] = []
-        if !down.isEmpty {
-            let dead = down.first { $0.state == "dead" }
-            let advice =
-                dead.map {
-                    "Start \($0.name). Only if it is gone for good, run:"
-                }
-                ?? "Other nodes take over a failed node's keys within three seconds."
-            checks.append(
-                .warning(
-                    "\(present - down.count) of \(present) nodes are serving.",
-                    "\(names). \(advice)",
-                    run: dead.map { "forget \(Self.quoted($0.name))" }))
-        }
-        if let waiting = cluster?.problems.quarantined, !waiting.isEmpty {
-            checks.append(
-                .warning(
-                    "No keys are given to \(waiting.joined(separator: ", ")) for now.",
-                    "A node that was lost repeatedly is in quarantine for up to five minutes."
-                        + " Look for the cause in its log.", run: "events --kind member"))
-        }
-        if let cluster, cluster.leader == nil {
-            let advice = "Unless a leader is elected, all nodes stop serving within two seconds."
-            checks.append(.warning("The cluster has no leader.", advice, run: "raft"))
-        }
-        let silent = nodes.filter { node in
-            node.load == nil && !node.isNear && !down.contains { $0.name == node.name }
-        }
-        if !silent.isEmpty {
-            checks.append(
-                .warning(
-                    "\(present - down.count - silent.count) of \(present) nodes are responding.",
-                    "Alive, but not reporting their load: \(Self.names(silent))."))
-        }
-        guard checks.isEmpty else { return checks }
-        let all = present == 2 ? "Both nodes are" : "All \(present) nodes are"
-        return [.ok(present <= 1 ? "The node is serving." : "\(all) serving.")]
-    }
-
-    /// Says what the loss of one machine costs.
-    var resilience: [StatusCheck] {
-        guard let cluster, present > 1 else {
-            return [backups ?? .ok("The loss of this machine loses the whole cache.")]
-        }
-        var checks = warn(
-            of: .fullDisk, "The data directory's disk is full on",
-            "Free some space, and restart the node.")
-        if cluster.voters.spare == 0, reasonNotReady == nil {
-            checks.append(
-                .warning(
-                    "The loss of one voter would stop the cluster.",
-                    cluster.voters.voters < 3
-                        ? "A cluster needs three nodes with a data directory to survive that."
-                        : "Start the nodes that are down: a majority of the voters must run."))
-        }
-        if cluster.isRebalancingPaused {
-            checks.append(
-                .warning(
-                    "Rebalancing is paused.", "A node that stops hands no items over.",
-                    run: "rebalance resume"))
-        }
-        let protection = cluster.problems.protection
-        if let backups { checks.append(backups) }
-        guard checks.isEmpty else { return checks }
-        let share = Self.percent(shares.max() ?? 1)
-        let kept = protection.map { " Backups protect \(BackupPattern.list($0.prefixes))." } ?? ""
-        guard protection?.prefixes.contains([]) != true else {
-            return [.ok("Backups protect all keys against the loss of one machine.")]
-        }
-        return [
-            .ok("The loss of one machine costs the items that it owns, at most \(share).\(kept)")
-        ]
-    }
-
-    /// Says whether clients can read stale values.
-    var freshness: StatusCheck {
-        guard let warning = cluster?.problems.unprotectedKeys else {
-            return .ok("No client is known to risk stale values.")
-        }
-        return .warning(
-            "Clients may read stale values after an outage.", Self.sentence(warning.reason),
-            run: "after-outage \(warning.cure)")
-    }
+    /// The seconds before its expiry in which a certificate gets a warning: time to renew it.
+    private static let renewalSeconds = 14 * 86_400
 
     /// Says whether a hot key overloads a node.
     var heat: StatusCheck {
@@ -146,15 +49,39 @@ extension StatusFacts {
                 "Raise -c, or use fewer connections.")
             + warn(
                 of: .evictsYoungItems, "Items in use are being evicted on",
-                "They were used within five minutes. Raise -m, or add a node.", run: "usage")
-            + warn(
-                of: .badFlash, "Flash is missing, failing or too slow on",
-                "Values on it become misses. The node's log names the cause.")
+                "They were used within five minutes. \(cureForEvictions)", run: "usage")
+            + flashProblems
         guard checks.isEmpty else { return checks }
         let used = nodes.compactMap(\.load).map {
             Double($0.liveBytes) / Double(max(1, $0.limitBytes))
         }
-        return [.ok("Items take \(Self.percent(used.max() ?? 0)) of the fullest node's memory.")]
+        let flash = nodes.compactMap(\.flashShare).max().map {
+            "\(Self.percent($0)) of the fullest flash file has been written."
+        }
+        let memory = Self.percent(used.max() ?? 0)
+        return [.ok("Items take \(memory) of the fullest node's memory.", flash ?? "")]
+    }
+
+    private var cureForEvictions: String {
+        // The log reuses its oldest part shortly before it reaches the end of the file.
+        let hasFullFlash = nodes.contains {
+            $0.concerns.contains(.evictsYoungItems) && $0.flashShare ?? 0 > 0.9
+        }
+        return hasFullFlash
+            ? "The flash file is full. Give --flash a larger file, or add a node."
+            : "Raise -m, or add a node."
+    }
+
+    /// One warning for each cause.
+    private var flashProblems: [StatusCheck] {
+        let concerned = nodes.filter { $0.concerns.contains(.badFlash) }
+        return Set(concerned.map(\.health.flashProblem)).sorted().map { problem in
+            let names = Self.names(concerned.filter { $0.health.flashProblem == problem })
+            // Kiln 0.3.0 reports no cause.
+            let cause = problem.isEmpty ? "is missing, failing or too slow" : problem
+            return .warning(
+                "The flash file of \(names) \(cause).", "See docs/operating/flash.md#failures.")
+        }
     }
 
     /// Says whether all nodes run one release.
@@ -164,7 +91,8 @@ extension StatusFacts {
         }
         return .warning(
             "An older release runs on \(outdated.joined(separator: ", ")).",
-            "New features wait for them. Install the release there, and restart them in place.",
+            "New features wait for them. Install the release there, and restart them in place."
+                + " That closes TLS connections, which can cost a node its items.",
             run: "restart --all")
     }
 
@@ -179,11 +107,53 @@ extension StatusFacts {
                 of: .plainPasswords, "Passwords are sent unencrypted to",
                 "See --tls-cert. \(advice)")
             + warn(of: .plainLinks, "Links between nodes may be unencrypted on", advice)
-        return checks.isEmpty ? [.ok("Clients log in, or must be on the nodes' machines.")] : checks
+        let all = (expiringCertificate.map { [$0] } ?? []) + checks
+        let expiry = nodes.compactMap(\.health.certificateExpiry).min()
+        let note = expiry.map { "The first certificate \(timeLeft(until: $0))." }
+        return all.isEmpty ? [.ok(access, note ?? "")] : all
+    }
+
+    /// The way in which clients are kept out, if no node is open to strangers.
+    private var access: String {
+        let reporting = nodes.filter { $0.load != nil }
+        guard reporting.allSatisfy({ $0.load?.health != nil }) else {
+            // Kiln 0.3.0 does not report which.
+            return "Clients log in, or must be on the nodes' machines."
+        }
+        let remote = reporting.filter { $0.concerns.contains(.remoteClients) }
+        let concerns = (remote.isEmpty ? reporting : remote).reduce(NodeConcerns()) {
+            $0.union($1.concerns)
+        }
+        let hasPasswords = !concerns.contains(.noPasswords)
+        let encryption = concerns.contains(.plainClients) ? "no TLS" : "TLS"
+        guard remote.isEmpty else {
+            let proof = hasPasswords ? "a password" : "a certificate"
+            return "Clients on other machines need \(proof) and \(encryption)."
+        }
+        let login = hasPasswords ? "a password" : "no password"
+        return "Clients must be on the nodes' machines, and need \(login) and \(encryption)."
+    }
+
+    private var expiringCertificate: StatusCheck? {
+        guard let first = nodes.compactMap(\.health.certificateExpiry).min(),
+            first - unixSeconds < Self.renewalSeconds
+        else { return nil }
+        let names = Self.names(nodes.filter { $0.health.certificateExpiry == first })
+        return .warning(
+            "A certificate of \(names) \(timeLeft(until: first)).",
+            "New TLS connections fail with an expired certificate. Replace its file and send the"
+                + " node SIGHUP, which keeps the open connections.")
+    }
+
+    private func timeLeft(until expiry: Int) -> String {
+        guard expiry > unixSeconds else { return "has expired" }
+        let hours = (expiry - unixSeconds) / 3_600
+        guard hours > 0 else { return "expires within an hour" }
+        return "expires in " + (hours < 48 ? Self.count(hours, "hour") : "\(hours / 24) days")
     }
 
     /// Returns a warning that names the nodes with a concern, if there are any.
-    private func warn(
+    func warn(
         of concern: NodeConcerns, _ finding: String, _ advice: String, run command: String? = nil
     ) -> [StatusCheck] {
         let concerned = nodes.filter { $0.concerns.contains(concern) }
@@ -191,10 +161,16 @@ extension StatusFacts {
             ? [] : [.warning("\(finding) \(Self.names(concerned)).", advice, run: command)]
     }
 
-    static func names(_ nodes: [Node]) -> String {
-        let names = nodes.map(\.name).sorted()
-        return names.prefix(5).joined(separator: ", ")
-            + (names.count > 5 ? " and \(names.count - 5) more" : "")
+    static func names(_ nodes: [Node]) -> String { list(nodes.map(\.name)) }
+
+    /// Returns the first five of the sorted items, and the number of the others.
+    static func list(_ items: [String], separator: String = ", ") -> String {
+        items.sorted().prefix(5).joined(separator: separator)
+            + (items.count > 5 ? " and \(items.count - 5) more" : "")
+    }
+
+    static func count(_ number: Int, _ noun: String) -> String {
+        "\(number) \(noun)\(number == 1 ? "" : "s")"
     }
 
     static func sentence(_ text: String) -> String {

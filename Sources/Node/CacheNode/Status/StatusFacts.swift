@@ -12,12 +12,19 @@ internal import Synchronization
 struct StatusFacts {
     /// A node that was asked for its load.
     struct Node {
+        var id: NodeID?
         var name: String
         var isNear = false
         /// Its load; nil if it did not answer in time.
         var load: CoherenceMessage.Load?
 
         var concerns: NodeConcerns { NodeConcerns(rawValue: load?.concerns ?? 0) }
+        var health: NodeHealth { load?.health ?? NodeHealth() }
+        /// The share of the flash file that has been written; nil without flash.
+        var flashShare: Double? {
+            guard health.flashLimitBytes > 0 else { return nil }
+            return min(1, Double(health.flashBytes) / Double(health.flashLimitBytes))
+        }
     }
 
     /// A key that the hot-key policy treats as hot.
@@ -33,15 +40,23 @@ struct StatusFacts {
     /// The cluster's figures; nil on a standalone node.
     var cluster: ClusterMetrics?
     var nodes: [Node] = []
-    /// The shares of the keys that the members own.
-    var shares: [Double] = []
+    /// The routing table in use; nil without one.
+    var topology: Topology?
+    /// The costliest loss of a machine; nil if it is not known.
+    var worstLoss: WorstLoss?
+    /// The time, in seconds since 1970.
+    var unixSeconds = 0
     /// The hot keys, the most requested first; nil if detection is off.
     var hotKeys: [HotKey]?
 }
 
 extension StatusFacts {
     /// The question whose report has all that is needed.
-    static var question: HotKeyQuestion { HotKeyQuestion() }
+    static var question: HotKeyQuestion {
+        var question = HotKeyQuestion()
+        question.isForStatus = true
+        return question
+    }
     /// The seconds in which a promoted key gets its copies.
     private static let copyingSeconds: Int64 = 3
 
@@ -57,16 +72,24 @@ extension StatusFacts {
         var ownLoad = loads.first { $0.id == own }?.load ?? CoherenceMessage.Load()
         ownLoad.addTotals(of: shared)
         loads = [(own, ownLoad)] + loads.filter { $0.id != own }
-        shares = table?.shares.map(\.share) ?? []
-        nodes = loads.map { id, load in
+        topology = table?.topology
+        unixSeconds = Int(shared.clock.reading.unixSeconds)
+        if report != nil { worstLoss = topology.flatMap(shared.health.worstLoss) }
+        nodes = loads.compactMap { id, load in
             guard let table, let index = id.flatMap(table.topology.memberIndex) else {
-                let name = id == own ? shared.cluster?.member.name : nil
-                return Node(name: name ?? shared.clientName(of: id), load: load)
+                // Any other node has left the table since it was asked.
+                guard id == own else { return nil }
+                let member = shared.cluster?.member
+                return Node(
+                    id: id, name: member?.name ?? shared.clientName,
+                    isNear: member?.isNear ?? false, load: load)
             }
             let member = table.topology.members[index]
-            return Node(name: member.name, isNear: member.isNear, load: load)
+            return Node(id: id, name: member.name, isNear: member.isNear, load: load)
         }
-        let mayCopy = shared.hotKeys.mode == .on && shares.count { $0 > 0 } > 1
+        guard shared.hotKeys.isOn else { return }
+        let owners = table?.shares.count { $0.share > 0 } ?? 1
+        let mayCopy = shared.hotKeys.mode == .on && owners > 1
         let promoted = shared.clock.reading.unixSeconds - Self.copyingSeconds
         hotKeys = report?.rows.compactMap { row in
             guard let facts = row.facts, facts.state.hasSuffix("hot") else { return nil }

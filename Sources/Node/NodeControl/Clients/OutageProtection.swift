@@ -5,6 +5,22 @@ internal import ControlPlane
 internal import Placement
 internal import Routing
 
+/// A way in which clients may read stale values after an outage.
+package enum StaleRisk: Equatable, Sendable {
+    /// Clients have a server list, and the cluster keeps all items.
+    case keptItems
+    /// `auto` cannot tell how clients connect; the reason is the end of a sentence.
+    case unknownClients(String)
+    /// `auto` has only just begun to learn how clients connect.
+    case learning
+    /// The cluster keeps all items, and cannot tell whether clients have a server list.
+    case undecided
+    /// Clients have a server list, and backed-up keys are never discarded.
+    case backups
+    /// Clients may fail over, and their hash is not followed.
+    case failover
+}
+
 /// The protection of clients that drop their writes while an address is down.
 struct OutageProtection {
     /// The warning for clients with a server list in a cluster that keeps all items.
@@ -12,6 +28,9 @@ struct OutageProtection {
         "clients with a server list may read stale values after an outage: see `kiln after-outage`"
     /// The number of different keys that health checks may ask for.
     private static let probedKeys = 3
+    private static let tooFewKeys = " from the keys so far"
+    /// The time after which learning is overdue; it normally takes 10 to 20 seconds.
+    static let learningTime = Duration.seconds(30)
 
     /// The cluster's verdict on how its clients connect.
     let routing: ClientRouting
@@ -39,6 +58,22 @@ struct OutageProtection {
         }
     }
 
+    /// True if `auto` only needs more traffic to tell how clients connect.
+    var isLearning: Bool { topology.ring.afterOutage == .auto && doubt == Self.tooFewKeys }
+
+    /// The most serious risk; nil if none is known.
+    var risk: StaleRisk? {
+        let isKeeping = topology.ring.afterOutage == .keep
+        if warning != nil { return isKeeping ? .keptItems : doubt.map(StaleRisk.unknownClients) }
+        if routing == .byKey || topology.placement.clientsChooseNode,
+            !topology.ring.backups.prefixes.isEmpty
+        {
+            return .backups
+        }
+        if isKeeping && doubt != nil { return .undecided }
+        return note == nil ? nil : .failover
+    }
+
     /// Advice for clients that fail over, if only their own address protects them.
     var note: String? {
         guard topology.ring.afterOutage == .auto, routing == .byKey, topology.homes == .none else {
@@ -60,6 +95,6 @@ struct OutageProtection {
         let hasClients =
             report.state == .outage ? !report.traffic.isEmpty : report.sampledKeys > Self.probedKeys
         guard routing == .unknown, hasClients else { return nil }
-        return " from the keys so far"
+        return Self.tooFewKeys
     }
 }

@@ -59,7 +59,7 @@ extension ControlThread {
     }
 
     /// The condition that keeps this node from serving.
-    private var waitingCause: String {
+    var waitingCause: String {
         if instance.topology != nil { return voterCount.whyNothingIsServed }
         let others = instance.swim.members.count { $0.status == .alive && !$0.metadata.isNear }
         let expected = cluster.configuration.bootstrapExpect

@@ -11,7 +11,7 @@ package struct VoterCount: Equatable, Sendable {
     var silent: [String] = []
 
     /// True if a majority responds; without one, nothing commits and no node may serve.
-    var isMajority: Bool { 2 * (voters - silent.count) > voters }
+    package var isMajority: Bool { 2 * (voters - silent.count) > voters }
 
     /// The number of further voters that the cluster can lose.
     package var spare: Int { max(0, voters - silent.count - (voters / 2 + 1)) }
@@ -30,7 +30,7 @@ package struct VoterCount: Equatable, Sendable {
     }
 
     /// A message that names the unresponsive voters and says how many must be started.
-    var remedy: String {
+    package var remedy: String {
         guard voters > 0 else { return "this node belongs to no cluster yet: see its log" }
         let names = silent.joined(separator: ", ")
         if silent.count == 1 { return "node \(names) is not responding; start it" }

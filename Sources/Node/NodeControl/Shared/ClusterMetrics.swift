@@ -2,6 +2,7 @@
 package import ControlPlane
 internal import NodeTransport
 internal import Placement
+internal import Primitives
 internal import Raft
 internal import SWIM
 internal import Synchronization
@@ -72,8 +73,19 @@ package struct ClusterMetrics: Sendable {
 package struct Problems: Sendable {
     /// True if the node has given up its vote, because the disk of its data directory is full.
     package var isDiskFull = false
-    /// The reason why clients may read stale values after an outage, and the setting that is safe.
-    package var unprotectedKeys: (reason: String, cure: String)?
+    /// The result of the latest trial write to the data directory.
+    package var disk = DiskCondition.working
+    package var roster = Roster()
+    /// The reason why the node has not joined a cluster; nil once it has.
+    package var waitingCause: String?
+    /// The reason why an operator has to choose another `after-outage`.
+    package var unprotectedKeys: String?
+    /// The way in which clients may read stale values after an outage.
+    package var staleRisk: StaleRisk?
+    /// The time at which the cluster began to learn how its clients connect.
+    fileprivate var learningSince: Instant?
+    /// True if clients are known to choose a node by key.
+    package var hasServerList = false
     /// The running members of an older release than the newest among them.
     package var outdated: [String] = []
     /// The running members that own no keys because they were lost repeatedly.
@@ -82,6 +94,18 @@ package struct Problems: Sendable {
     package var protection: Protection?
     /// The state from which ``protection`` was computed, which takes long in a large cluster.
     fileprivate var protectionBasis: (index: UInt64, down: [String])?
+}
+
+extension Problems {
+    fileprivate mutating func reviewClients(_ control: ControlThread) {
+        let outages = control.instance.topology.map { OutageProtection($0, control) }
+        (unprotectedKeys, staleRisk) = (outages?.warning, outages?.risk)
+        hasServerList = outages?.routing == .byKey
+        guard outages?.isLearning == true else { return }
+        let since = learningSince ?? control.now
+        learningSince = since
+        if since.duration(to: control.now) < OutageProtection.learningTime { staleRisk = .learning }
+    }
 }
 
 extension ClusterMetrics {
@@ -130,10 +154,10 @@ extension ClusterMetrics {
         isRebalancingPaused = instance.state.operatorOverrides.isPaused
         draining = instance.state.operatorOverrides.drains.count
         problems.isDiskFull = control.disk != nil && !instance.hasDisk
-        problems.unprotectedKeys = instance.topology.flatMap { topology in
-            let cure = topology.ring.afterOutage == .keep ? AfterOutage.auto : .forget
-            return OutageProtection(topology, control).warning.map { ($0, cure.name) }
-        }
+        problems.disk = control.checkDisk(after: problems.disk)
+        problems.roster = Roster(control)
+        problems.waitingCause = instance.topology == nil ? control.waitingCause : nil
+        problems.reviewClients(control)
         problems.outdated = Self.outdated(among: swim.members + [swim.myself])
         problems.quarantined = others.filter {
             $0.status == .alive && instance.topology?.memberIndex(of: $0.id) == nil
@@ -149,6 +173,20 @@ extension ClusterMetrics {
 }
 
 extension ControlThread {
+    /// Returns the disk's condition, and logs it if it has changed.
+    fileprivate func checkDisk(after previous: DiskCondition) -> DiskCondition {
+        guard instance.hasDisk, let condition = disk?.check(at: now) else { return .working }
+        guard condition != previous else { return condition }
+        let text =
+            switch condition {
+            case .working: "takes writes again"
+            case .full: "has no free space: free some before this node's reserve runs out"
+            case .failing(let reason): "fails, so this node may be unable to vote: \(reason)"
+            }
+        log("the disk under --data-dir \(text)", isWarning: condition != .working)
+        return condition
+    }
+
     /// Publishes the current cluster metrics, without holding their lock while it computes them.
     func publishMetrics() {
         var figures = cluster.metrics.withLock { $0 }

@@ -138,10 +138,12 @@ package final class FlashThreads: FlashDevice {
     /// Each region's version and live bytes; see ``FlashSpace/usage``.
     package var usage: [(version: UInt64, bytes: Int)] { buffer.withLock { $0.space }.usage }
 
-    /// True if the device has recently failed, stalled or fallen behind.
-    package var hasProblem: Bool {
+    /// The way in which the device has recently failed, stalled or fallen behind, if it has.
+    ///
+    /// Of several, errors come first, then damage, then slowness, as their texts are sorted.
+    package var problem: String? {
         let now = memory.clock.now
-        return problems.withLock { $0.values.contains { now < $0 } }
+        return problems.withLock { $0.filter { now < $0.value }.keys.min() }
     }
 
     /// Counts a problem, and logs it unless it was logged recently.

@@ -19,6 +19,8 @@ package struct HotKeyQuestion: Equatable, Sendable {
     package var groups: [String] = []
     /// The seconds of history to report, or 0 for the latest measurement window.
     package var historySeconds = 0
+    /// True if `kiln status` asks.
+    package var isForStatus = false
 
     /// True if the query filters or groups by name, so every key's name must be formatted first.
     var asksForNames: Bool { !filter.isEmpty || !groups.isEmpty }

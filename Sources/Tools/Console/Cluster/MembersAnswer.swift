@@ -17,7 +17,7 @@ package struct MembersAnswer: ClusterAnswer {
             if state == "dead" {
                 notes.append(
                     near == true && !voter
-                        ? "a near node, which needs no action"
+                        ? "a near node: its machine has no cache"
                         : "restart it, or remove it with `kiln forget`")
             }
             if draining { notes.append(weightInForce == 0 ? "drained" : "being drained") }

@@ -36,11 +36,53 @@ public struct StatusReport: Report {
             .map { "\($0.finding) \($0.advice)" }
     }
 
+    /// The report as a monitoring plugin prints it: the verdict, and then a line for each problem.
+    public var pluginOutput: String {
+        let problems = answer.checks.filter { $0.level != "ok" }
+        let details = problems.map { check in
+            let command = check.command.map { " $ \($0)\(options)" } ?? ""
+            return Self.pluginText("\(check.topic): \(check.finding) \(check.advice)\(command)")
+                + "\n"
+        }
+        return Self.pluginText("KILN \(answer.level.uppercased()) - \(answer.verdict)")
+            + " | problems=\(problems.count)\n" + details.joined()
+    }
+
+    /// Returns a monitoring plugin's output and exit code for a node that gave no verdict.
+    ///
+    /// A node that does not answer is critical. Any other failure leaves its state unknown.
+    public static func pluginResult(of error: ConsoleError) -> (output: String, code: Int32) {
+        var cause = error
+        while case .explained(let inner, _) = cause { cause = inner }
+        let (word, code): (String, Int32) =
+            switch cause {
+            case .cannotConnect, .timedOut, .connectionLost: ("CRITICAL", 2)
+            default: ("UNKNOWN", 3)
+            }
+        return (pluginText("KILN \(word) - \(error)") + "\n", code)
+    }
+
+    /// Escapes the bar, which begins a plugin's performance data.
+    private static func pluginText(_ text: String) -> String {
+        printable(text).map { $0 == "|" ? "%7C" : String($0) }.joined()
+    }
+
+    /// Breaks advice into lines that fit 100 columns beside the topics.
+    private static func lines(of text: String) -> [String] {
+        text.split(separator: " ").reduce(into: []) { lines, word in
+            guard let last = lines.last, last.count + word.count < 86 else {
+                return lines.append(String(word))
+            }
+            lines[lines.count - 1] += " " + word
+        }
+    }
+
     /// Returns the verdict, and then each finding with its advice.
     public func table(styled: Bool) -> String {
         let lines = answer.checks.flatMap { check -> [(name: String, value: String)] in
             let mark = check.level == "ok" ? " " : "!"
-            let details = [check.advice, check.command.map { "$ \($0)\(options)" } ?? ""]
+            let details =
+                Self.lines(of: check.advice) + [check.command.map { "$ \($0)\(options)" } ?? ""]
             return [("\(mark) \(printable(check.topic))", printable(check.finding))]
                 + details.filter { !$0.isEmpty }.map { ("", printable($0)) }
         }

@@ -57,7 +57,8 @@ app.kubernetes.io/part-of: kiln
 
 {{/* The environment of a node. Takes the root context, the chart's settings for this kind of node, and the user's. */}}
 {{- define "kiln.environment" -}}
-{{- $settings := dict "cluster-key-file" "/run/secrets/kiln/cluster.key" -}}
+{{- /* A pod cannot tell a scale-down from a restart, so only Kubernetes knows which pods should run. */ -}}
+{{- $settings := dict "cluster-key-file" "/run/secrets/kiln/cluster.key" "ignore-stopped-nodes" true -}}
 {{- if include "kiln.usersSecret" .root -}}
 {{- $_ := set $settings "auth-file" "/run/secrets/kiln-users/users" -}}
 {{- else -}}

@@ -1,0 +1,22 @@
+// The findings of `kiln status` as metrics. A scrape asks no other node, because each is scraped.
+internal import NodeTransport
+internal import Primitives
+
+extension MetricList {
+    mutating func addStatus(_ shared: NodeShared) {
+        let facts = StatusFacts(shared, nil)
+        let topics = [("serving", facts.serving), ("resilience", facts.resilience)]
+        add(
+            "kiln_status_level",
+            "The verdict of kiln status on what this node sees: 0 ok, 1 warning, 2 critical.",
+            .gauge, by: "topic", topics.map { ($0.0, $0.1.map(\.level.rawValue).max() ?? 0) })
+        gauge(
+            "kiln_duplicate_writes",
+            "1 if a client has sent its writes to several nodes within ten minutes.",
+            shared.health.hasDuplicateWrites(at: shared.clock.now) ? 1 : 0)
+        gauge(
+            "kiln_certificate_expiry_timestamp_seconds",
+            "When the node's first certificate expires, in seconds since 1970; 0 without one.",
+            shared.certificateExpiry ?? 0)
+    }
+}
