@@ -12,6 +12,7 @@ from blackbox.cluster import Node
 from blackbox.faults import await_balance
 from blackbox.network import LOOPBACK, Network, NetworkCluster, NetworkNode
 from blackbox.servers import Server
+from blackbox.status import findings
 
 SIZE = 3
 PORT = 11211
@@ -62,6 +63,8 @@ class Fleet(ABC):
         server = self.servers[number]
         general = server.statistics()
         cluster = server.statistics("cluster") if isinstance(server, Node) else {}
+        if isinstance(server, Node) and any("each write twice" in text for text in findings(server)):
+            raise RuntimeError("kiln status warns of duplicate writes, but every application writes each key once")
         seen = Counter(
             requests=sum(int(general[name]) for name in COMMAND_COUNTERS) + int(cluster.get("cluster_copy_reads", 0)),
             forwarded=int(cluster.get("cluster_forwarded_keys", 0)),

@@ -3,7 +3,7 @@
 import random
 import threading
 import time
-from collections import defaultdict
+from collections import defaultdict, deque
 
 from blackbox.wire import Connection, ServerClosed
 from history import MISS, OK, QUIET, UNKNOWN, Operation
@@ -44,6 +44,9 @@ class Client(threading.Thread):
         self.is_over = False
         self.count = 0
         self.errors = 0
+        #: The latest requests: when each ended, its node, and whether it visibly failed.
+        self.outcomes: deque[tuple[float, int, bool]] = deque(maxlen=10_000)
+        self._has_failed = False
         self._connection: Connection | None = None
         self._requests_left = 0
         self._node = 0
@@ -51,12 +54,15 @@ class Client(threading.Thread):
     def run(self) -> None:
         while not self.is_over:
             self.working_on = self.chapter
+            self._has_failed = False
             try:
                 self.act(self._connect())
             except (OSError, ServerClosed):
                 self._hang_up()
                 self.errors += 1
+                self._has_failed = True
                 time.sleep(0.02)
+            self.outcomes.append((time.monotonic(), self._node, self._has_failed))
             if self.pause_seconds:
                 time.sleep(self.random.random() * 2 * self.pause_seconds)
         self._hang_up()
@@ -100,6 +106,7 @@ class Client(threading.Thread):
             self.note(key, verb, argument, start, time.monotonic() + FORWARD_SECONDS + SLACK_SECONDS, UNKNOWN)
             raise
         end = time.monotonic()
+        self._has_failed = line.startswith(b"SERVER_ERROR") or (line == b"NOT_STORED" and request.startswith(b"set "))
         if line.startswith(b"SERVER_ERROR"):
             # Other requests under way have their time, counted from when the node read them.
             is_steady = self.world.is_steady(self._node, start, end)

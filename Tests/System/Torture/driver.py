@@ -74,15 +74,17 @@ class Driver:
         names = self.options.fault or self.possible(world)
         return self.draw.sample(names, len(names))
 
-    def break_once(self, world: World, name: str) -> bool:
+    def break_once(self, world: World, name: str, seconds: float | None = None) -> bool:
         """One fault, and the time until the cluster is whole again; false where it is not in time."""
         fault, least, most = self.faults[name]
         self.injected[name] += 1
         trouble = (time.monotonic(), float("inf"))
         world.troubles.append(trouble)
         with broken(fault, world, self.draw) as what:
-            seconds = self.draw.uniform(least, most)
+            seconds = seconds or self.draw.uniform(least, most)
+            world.broken_since = time.monotonic()
             time.sleep(seconds)
+            world.broken_since = float("inf")
         serving = world.wait_for(world.serves, self.serving_seconds)
         healing = None if serving is None else world.wait_for(world.is_whole, self.whole_seconds)
         world.troubles[-1] = (trouble[0], time.monotonic())

@@ -3,8 +3,11 @@
 import argparse
 import sys
 import time
+from collections.abc import Iterator
+from contextlib import contextmanager
 
 import history
+from blackbox.waiting import wait_until
 from checker import check
 from clients import Client
 from crossings import CROSS, HashedTraffic, HashingClient
@@ -13,6 +16,7 @@ from faults import APART, FAULTS
 from guards import Guard, check_fences, check_locks
 from history import Operation
 from kept_items import MEMORY_FILE_FAULTS, SAVE_TO_FAULTS, Witnesses
+from status_judge import LONG_FAULTS, LONG_SECONDS, StatusJudge
 from violations import Kind, Violation
 from world import World
 
@@ -57,7 +61,8 @@ class Torture(Driver):
                     guards += [Guard(world, f"g{n}", self.draw.getrandbits(60)) for n in range(4)]
                     for client in clients + guards:
                         client.start()
-                    self.torment(world, clients, witnesses)
+                    with self.judging_status(world, clients):
+                        self.torment(world, clients, witnesses)
                     dead = [client.name for client in clients + guards if not client.is_alive()]
                     self.violations += [Violation(Kind.DEATH, name, "it has ended by itself", []) for name in dead]
             finally:
@@ -116,6 +121,30 @@ class Torture(Driver):
 
     # Judging
 
+    @contextmanager
+    def judging_status(self, world: World, clients: list[Client]) -> Iterator[None]:
+        """With `--long-faults`, watches the status during the other faults, and then injects the long ones."""
+        if not self.options.long_faults:
+            yield
+            return
+        # Both warnings are right: the nodes ask for no login, and only some clients hash.
+        ignored = {"security", "freshness"} if self.options.follow else {"security"}
+        judge = StatusJudge(world, [one for one in clients if not isinstance(one, HashingClient)], ignored)
+        names = [name for name in LONG_FAULTS if name in (self.options.fault or self.possible(world))]
+        if not self.options.follow:
+            # Outages pause this learning, and the status rightly warns until it is done.
+            wait_until(lambda: world.nodes[0].verb("clients")["routing"] == "any-node", "the clients are known", 120)
+        with judge.watching():
+            yield
+            for name in [None, *names[: self.options.long_faults]]:
+                if self.violations or judge.violations or (name and not self.break_once(world, name, LONG_SECONDS)):
+                    break
+                if (seconds := judge.await_health()) is not None:
+                    self.say(f"all nodes say OK after {seconds:.1f} s")
+                self.end_chapter(clients)
+        self.say(f"{judge.judged} answers of kiln status were judged while requests failed")
+        self.violations += judge.violations
+
     def end_chapter(self, clients: list[Client]) -> None:
         """Clients go on with other keys, and what they saw of the former is judged."""
         chapter = clients[0].chapter
@@ -159,6 +188,7 @@ def main(arguments: list[str]) -> int:
     words.add_argument("--memory-file", action="store_true", help="nodes keep their items in a memory file")
     words.add_argument("--save-to", action="store_true", help="nodes save their items when they stop")
     words.add_argument("--backups", action="store_true", help="all keys are backed up, and must survive one machine's faults")
+    words.add_argument("--long-faults", type=int, default=0, help="judge kiln status, and end with this many long faults")
     options = parse(words, arguments)
     if options.near and (options.memory_file or options.save_to):
         words.error("--near cannot be combined with --memory-file or --save-to, whose faults stop all nodes")

@@ -31,6 +31,8 @@ class Kind(StrEnum):
     LATE_WRITE = "late write"
     #: The cluster did not serve, or was not whole, in time after a fault.
     NOT_HEALED = "not healed"
+    #: `kiln status` said OK while requests failed, or did not after the cluster had healed.
+    WRONG_STATUS = "wrong status"
     #: A process has ended that nobody had ended.
     DEATH = "death"
 

@@ -70,6 +70,8 @@ class World(Cluster):
         self._disks: list[Path] = []
         #: When something was broken, until it had healed.
         self.troubles: list[tuple[float, float]] = []
+        #: When the present fault began; infinite while there is none.
+        self.broken_since = float("inf")
         #: Nodes that have ended although nobody had ended them.
         self.deaths: list[str] = []
         #: Which nodes have stood still, or nearly, and when.

@@ -1,0 +1,89 @@
+"""Compares `kiln status` with what the torture's clients see."""
+
+import json
+import time
+from collections import Counter
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+from threading import Event
+
+from blackbox.status import text_of
+from blackbox.wire import ServerClosed
+from clients import Client
+from violations import Kind, Violation
+from world import World
+
+#: Requests "have failed for 15 s" if over 1 % did so in each of three periods of this length.
+PERIOD_SECONDS, PERIODS = 5, 3
+HEALING_SECONDS = 30
+#: The faults that are also injected for long enough to test that rule, in this order.
+LONG_FAULTS = ("part", "kill", "deafen", "lose", "pause", "split")
+LONG_SECONDS = 25
+
+
+class StatusJudge:
+    """No node may say OK while requests fail, and all must say it once the cluster has healed."""
+
+    def __init__(self, world: World, clients: list[Client], ignored_topics: set[str]):
+        self.world, self.clients, self.ignored_topics = world, clients, ignored_topics
+        self.violations: list[Violation] = []
+        #: The number of answers that were given while requests had been failing.
+        self.judged = 0
+
+    def warnings(self, number: int) -> list[str] | None:
+        """Returns a node's warnings, or None if it does not answer."""
+        try:
+            with self.world.nodes[number].connect(timeout=2) as connection:
+                if not connection.ask_line(b"kiln status\r\n").startswith(b"VALUE"):
+                    return None
+                checks = json.loads(connection.read_line())["checks"]
+        except (OSError, ServerClosed):
+            return None
+        return [text_of(one) for one in checks if one["level"] != "ok" and one["topic"] not in self.ignored_topics]
+
+    def failing_nodes(self) -> list[int]:
+        now = time.monotonic()
+        counts = Counter(
+            (node, int((now - when) / PERIOD_SECONDS), has_failed)
+            for client in self.clients
+            for when, node, has_failed in client.outcomes.copy()
+        )
+        return [
+            node
+            for node in range(len(self.world.nodes))
+            if all(99 * counts[node, period, True] > counts[node, period, False] for period in range(PERIODS))
+        ]
+
+    def _watch(self, done: Event) -> None:
+        while not done.wait(1):
+            began = time.monotonic()
+            for number in range(len(self.world.nodes)) if (failing := self.failing_nodes()) else ():
+                warnings = self.warnings(number)
+                # OK can be right after a fault, and at the start of the next one.
+                if warnings is None or not self.world.broken_since < began - PERIOD_SECONDS:
+                    continue
+                self.judged += 1
+                if not warnings:
+                    reason = f"it says OK, although requests fail on the nodes {failing}"
+                    self.violations.append(Violation(Kind.WRONG_STATUS, f"n{number}", reason, []))
+
+    @contextmanager
+    def watching(self) -> Iterator[None]:
+        done = Event()
+        with ThreadPoolExecutor(1) as pool:
+            watch = pool.submit(self._watch, done)
+            try:
+                yield
+            finally:
+                done.set()
+            watch.result()
+
+    def await_health(self) -> float | None:
+        """Returns the time that all nodes of a healed cluster took to say OK; None if it was too long."""
+        numbers = range(len(self.world.nodes))
+        seconds = self.world.wait_for(lambda: all(self.warnings(number) == [] for number in numbers), HEALING_SECONDS)
+        if seconds is None:
+            reason = f"not OK after {HEALING_SECONDS} s: {[self.warnings(number) for number in numbers]}"
+            self.violations.append(Violation(Kind.WRONG_STATUS, "cluster", reason, []))
+        return seconds
