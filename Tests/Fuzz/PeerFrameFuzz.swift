@@ -174,7 +174,7 @@ private func checkWriting(
     var elements = HandOffWriter()
     switch element.kind {
     case .item: return
-    case .removed: elements.append(removed: key, to: &writer)
+    case .removed: elements.append(removed: key.span.bytes, to: &writer)
     case .fence:
         let hash: UInt64 = key.reversed().reduce(0) { $0 << 8 | UInt64($1) }
         elements.append(fence: version, of: hash, to: &writer)

@@ -16,6 +16,8 @@ public struct QueuedCommand: Equatable, Sendable {
     public var deadline: Instant
     /// The epoch before which values are hidden from the command.
     public var writtenSince: UInt64
+    /// The ID of the receipt to keep, for a forwarded write of a backed-up key.
+    public var receipt: UInt64?
 
     /// Creates a waiting command.
     public init(

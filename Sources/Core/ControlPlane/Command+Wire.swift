@@ -41,7 +41,8 @@ extension Command {
         case .followMode(let mode):
             writer.message(field: 4) { _ in }
             writer.presentVarint(UInt64(mode.rawValue), field: 17)
-        // Older releases cannot decode the next two and stop, because they would lose items.
+        // Older releases cannot decode the next three and stop, because they would lose items.
+        case .backupRoles(let leaving): writer.part(BackupRoleChange(leaving: leaving), field: 40)
         case .backUp(let added, let removed):
             writer.part(BackupChange(added: added, removed: removed), field: 36)
         case .backup(let report, let owner):
@@ -124,6 +125,9 @@ extension Command {
             case 35: aside = .retire(NodeID(try reader.fixed64(field)))
             case 36: command = (try reader.part(field) as BackupChange).command
             case 37: command = (try reader.part(field) as WrittenBackupReport).command
+            case 40:
+                command = .backupRoles(
+                    avoiding: (try reader.part(field) as BackupRoleChange).leaving)
             case 50: command = .pin(try reader.part(field))
             case 51: command = .unpin(try reader.bytes(field, limit: Pin.keyBytes))
             case 55:
@@ -198,6 +202,16 @@ private struct BackupChange: ProtobufMessage {
     var command: Command { .backUp(adding: added, removing: removed) }
 }
 
+private struct BackupRoleChange: ProtobufMessage {
+    static var blank: Self { Self(leaving: []) }
+
+    var leaving: [NodeID]
+
+    mutating func visit(_ fields: inout ProtobufFields) throws(ProtobufError) {
+        try fields.ids(1, &leaving, limit: HashRing.memberLimit)
+    }
+}
+
 private struct WrittenBackupReport: ProtobufMessage {
     static var blank: Self { Self(owner: NodeID(0), report: BackupReport(id: 0, .complete)) }
 
@@ -208,6 +222,8 @@ private struct WrittenBackupReport: ProtobufMessage {
         try fields.id(1, &owner)
         try fields.varint(2, &report.id)
         try fields.code(3, &report.status)
+        try fields.id(4, &report.node)
+        try fields.parts(5, &report.counts, limit: BackupList.limit)
     }
 
     var command: Command { .backup(report, of: owner) }

@@ -40,6 +40,8 @@ public enum Command: Equatable, Sendable {
     case backUp(adding: [[UInt8]], removing: [[UInt8]])
     /// Records that an owner's backup is complete, or gives the owner another backup node.
     case backup(BackupReport, of: NodeID)
+    /// Gives the table backup roles, and takes them from the members that give up their keys.
+    case backupRoles(avoiding: [NodeID])
     /// Records how clients choose a node, without a new epoch.
     case clientRouting(ClientRouting)
     /// Records that an operator is removing a member for good, without a new epoch.
@@ -122,5 +124,7 @@ public enum Outcome: Equatable, Sendable {
         case tooManyPins
         /// Too many earlier prefix flushes are still having their items removed.
         case tooManyFlushes
+        /// Backed-up keys are changing their owner, which usually takes milliseconds.
+        case switching
     }
 }

@@ -27,7 +27,7 @@ extension ControlPlaneInstance {
         let urgent =
             removal(topology, ofNear: false, at: now) ?? forgetting(at: now)
             ?? arrival(topology, ofNear: false, at: now) ?? newAddresses(topology)
-            ?? nextStep(topology, at: now)
+            ?? nextStep(topology, at: now) ?? backupRoleChange(topology)
         if let command = urgent ?? arrival(topology, ofNear: true, at: now)
             ?? removal(topology, ofNear: true, at: now)
             ?? arrangement(topology, at: now) ?? crossingStep(topology, at: now)
@@ -202,7 +202,10 @@ extension ControlPlaneInstance {
 
     /// Returns true if a node's release is too old for it to be a member.
     func isTooOld(_ known: SWIMInstance.Member) -> Bool {
-        known.metadata.protocolVersion < settings.release.oldestVersion
+        let release = settings.release
+        let hasRoles = state.topology?.hasBackupRoles == true
+        return known.metadata.protocolVersion
+            < (hasRoles ? release.backupRolesVersion : release.oldestVersion)
     }
 
     /// Returns true if every member's release has the feature of a protocol version.

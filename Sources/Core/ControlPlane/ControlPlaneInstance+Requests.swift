@@ -18,6 +18,7 @@ extension ControlPlaneInstance {
         guard let topology = state.topology else { return refuse(.noCluster) }
         let underWay =
             proposalCount + spreading.count + flushing.queue.waiting.count
+            + handOffs.waitingRequests.count
         guard underWay < settings.requestLimit else { return refuse(.busy) }
         let command: Command
         switch request {
@@ -153,6 +154,10 @@ extension ControlPlaneInstance {
             return finishFlushes(tickets, answer, number: index, at: now, &effects)
         }
         guard case .request(let request, let ticket) = purpose else { return }
+        if answer == .unchanged(.switching) {
+            let deadline = now.advanced(by: .milliseconds(settings.requestMilliseconds))
+            return handOffs.waitingRequests.append((request, ticket, deadline))
+        }
         // A flush is complete only once no node serves older items.
         guard request == .flush, case .done(let epoch) = answer else {
             return effects.append(.answered(ticket: ticket, answer))
@@ -190,7 +195,21 @@ extension ControlPlaneInstance {
         spreading.removeAll { isSpread($0) }
     }
 
+    /// Proposes the requests again that had to wait for the end of a hand-off.
+    private mutating func resumeRequests(at now: Instant, _ effects: inout [Effect]) {
+        for waiting in exchange(&handOffs.waitingRequests, with: []) {
+            if state.topology?.mayChangeBackupList != false {
+                take(waiting.request, waiting.ticket, at: now, &effects)
+            } else if now < waiting.deadline {
+                handOffs.waitingRequests.append(waiting)
+            } else {
+                effects.append(.answered(ticket: waiting.ticket, .refused(.busy)))
+            }
+        }
+    }
+
     mutating func expireRequests(at now: Instant, _ effects: inout [Effect]) {
+        resumeRequests(at: now, &effects)
         let late = pending.filter { $0.deadline <= now }
         pending.removeAll { $0.deadline <= now }
         for proposal in late { finish(proposal.purpose, .unknown, at: now, &effects) }

@@ -44,10 +44,12 @@ public struct CoordinatorState: Equatable, Sendable {
         if let outcome = applyBesideTable(command, topology.epoch) { return outcome }
         defer { retireIfForgotten(command) }
         do throws(PlacementError) {
-            guard let next = try topology.after(command)?.reviewingBackups(after: topology) else {
+            guard let next = try topology.after(command, backups)?.reviewingBackups(after: topology)
+            else {
                 return .unchanged(.outdated)
             }
             self.topology = next
+            if next.ring.backups != topology.ring.backups { backups.forgetCounts() }
             addresses.note(command, topology)
             operatorOverrides.forget { next.isMember($0.member, bootID: $0.bootID) }
             locks.dropWaiters { next.isMember($0.node, bootID: $0.bootID) }
@@ -104,8 +106,11 @@ public struct CoordinatorState: Equatable, Sendable {
         case .clientRouting(let routing) where topology?.followMode != .off:
             addresses.routing = routing
         case .retire(let node): addresses.retire(node)
-        case .backup(let report, let owner) where report.status == .complete:
-            let isCurrent = topology.map { backups.complete(report.id, of: owner, $0) }
+        case .backUp where topology?.mayChangeBackupList == false: reason = .switching
+        case .backup(let report, let owner)
+        where report.status == .counted
+            || report.status == .complete && topology?.hasBackupRoles == false:
+            let isCurrent = topology.map { backups.record(report, of: owner, $0) }
             reason = isCurrent == true ? nil : .outdated
         default: return nil
         }
@@ -119,7 +124,9 @@ extension Topology {
     }
 
     /// Returns the topology after `command`; nil if it changes nothing.
-    fileprivate func after(_ command: Command) throws(PlacementError) -> Topology? {
+    fileprivate func after(_ command: Command, _ progress: BackupProgress) throws(PlacementError)
+        -> Topology?
+    {
         switch command {
         case .join(let member):
             guard let members = with(member) else { return nil }
@@ -148,7 +155,12 @@ extension Topology {
                 .forgetting(setting, mayReturn: !address.isOpen)
             return node.map(next.hidingOlderValues) ?? next
         case .backUp(let added, let removed): return try backingUp(adding: added, removing: removed)
-        case .backup(let report, let owner): return try replacingBackup(report.id, of: owner)
+        case .backup(let report, let owner) where report.status == .complete:
+            return try completingBackup(report.id, of: owner)
+        case .backup(let report, let owner):
+            return try replacingBackup(report.id, of: owner, node: report.node)
+        case .backupRoles(let leaving):
+            return try assigningBackupRoles(avoiding: leaving, copied: progress.completed)
         case .split(let mark): return try split(at: mark)
         case .arrange(let change): return try arranged(change)
         case .replicate(let mark, let replicas): return try replicating(mark, on: replicas)

@@ -345,7 +345,7 @@ extension ShardInstance {
     /// True if changed keys must be recorded.
     private var recordsChanges: Bool {
         @inline(__always) mutating get {
-            isHandingOff || changes.isActive || backups.source.isActive
+            isHandingOff || changes.isActive || backups.source.isInUse
         }
     }
 
@@ -387,8 +387,8 @@ extension ShardInstance {
     private mutating func recordChange(_ key: RawSpan, _ hash: KeyHash) {
         changes.record(hash)
         store.noteChange(hash)
-        backups.source.recordChange(key, hash)
-        for place in handOffs.indices where handOffs[place].arcs.contains(key, hash) {
+        backups.source.recordChange(key, hash, in: epoch)
+        for place in handOffs.indices where handOffs[place].moved.contains(key, hash) {
             handOffs[place].recordChange(key)
         }
     }

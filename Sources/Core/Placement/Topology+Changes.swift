@@ -43,29 +43,27 @@ extension Topology {
         // Add boundaries at the ends of the `arrived` and `broken` arcs, so that no resulting arc
         // overlaps them only in part.
         let ends = (arrived + broken + promotions.flatMap(\.arcs)).flatMap(\.marks).sorted()
-        let marks = ArcLayout.union(before.marks, after.marks, ends)
+        let marks = ArcLayout.union(before.marks, after.marks, ends, backedUpArcs.map(\.mark))
         let (past, owners) = (records.indices(covering: marks), owners(of: marks, in: unfinished))
         let (hasArrived, former) = (ArcSet(arrived, on: placement), before.indices(covering: marks))
         let isBroken = ArcSet(broken, on: placement)
-        let promoted = promotions.map { (backup: $0.backup, arcs: ArcSet($0.arcs, on: placement)) }
+        let promoted = ArcSet(promotions.flatMap(\.arcs), on: placement)
+        let pieces = hasBackupRoles || !promotions.isEmpty ? backupPieces(at: marks) : []
+        func withoutHandOff(_ index: Int) -> ArcRecord {
+            guard hasBackupRoles || promoted.contains(marks[index]) else {
+                return ArcRecord(marks[index], startingAt: epoch + 1)
+            }
+            return record(of: pieces[index], takenOverBy: unfinished.members[owners.after[index]])
+        }
         let updated = marks.indices.map { index in
             let (mark, record) = (marks[index], records[past[index]])
-            if isBroken.contains(mark) {
-                return ArcRecord(mark, startingAt: epoch + 1)
-            }
+            if isBroken.contains(mark) { return withoutHandOff(index) }
             if owners.before[index] == owners.after[index] { return record.moved(to: mark) }
             let (former, next) = (layout.owners[former[index]], owners.after[index])
-            if let backup = promoted.first(where: { $0.arcs.contains(mark) })?.backup,
-                backup.node == unfinished.members[next].id
-            {
-                return record.moved(to: mark).promoted(backup, in: epoch + 1)
-            }
             guard
                 hasArrived.contains(mark)
                     || isInherited(from: self.members[former], by: unfinished.members[next])
-            else {
-                return ArcRecord(mark, startingAt: epoch + 1)
-            }
+            else { return withoutHandOff(index) }
             return record.moved(to: mark, epoch: epoch + 1)
         }
         return try unfinished.recording(updated, handOffs: kept)

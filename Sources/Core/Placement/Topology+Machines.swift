@@ -13,6 +13,16 @@ extension Topology {
         return byAddress.count > 1 ? byAddress : servers.map { [$0] }
     }
 
+    /// The share of all keys that each member owns, in member order.
+    public var ownedShares: [Double] {
+        var shares = members.map { _ in 0.0 }
+        for (arc, owner) in layout.owners.enumerated() {
+            shares[owner] +=
+                placement.hasRanges ? 1 / Double(layout.marks.count) : layout.arc(arc).share
+        }
+        return shares
+    }
+
     private static func grouping(_ members: [Member], by label: (Member) -> String) -> [[Member]] {
         var groups: [[Member]] = []
         var places: [String: Int] = [:]

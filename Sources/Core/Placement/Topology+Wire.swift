@@ -10,7 +10,7 @@ extension Topology {
             epoch: epoch, ring: ring, members: members, overrides: overrides, records: records,
             handOffs: handOffs, formerOwners: previousOwners, toldAddresses: reportedAddresses,
             clientListNumber: clientListNumber, addressBounds: addressBounds.entries,
-            backups: backups
+            backups: backups, backedUpArcs: backedUpArcs, leavingMembers: leavingMembers
         ).protobuf
     }
 
@@ -32,6 +32,8 @@ extension Topology {
             clientListNumber: parts.clientListNumber)
         addressBounds.entries = parts.addressBounds.filter { $0.epoch <= parts.epoch }
         backups = parts.backups
+        backedUpArcs = parts.backedUpArcs.sortedByMark()
+        leavingMembers = parts.leavingMembers
         try TopologyRules(self).checkBackups()
     }
 }
@@ -51,9 +53,12 @@ private struct TopologyParts: ProtobufMessage {
     var clientListNumber: UInt64 = 0
     var addressBounds: [AddressBounds.Entry] = []
     var backups: [Backup] = []
+    var backedUpArcs: [BackedUpArc] = []
+    var leavingMembers: [NodeID] = []
 
     mutating func visit(_ fields: inout ProtobufFields) throws(ProtobufError) {
-        try fields.varint(1, &epoch)
+        // Release 0.3.0 would ignore the roles, so it gets no epoch and rejects the table.
+        if !fields.isWriting || backedUpArcs.isEmpty { try fields.varint(1, &epoch) }
         try fields.part(2, &ring)
         try fields.parts(3, &members, limit: HashRing.memberLimit)
         try fields.parts(4, &overrides, limit: Topology.overrideLimit)
@@ -64,6 +69,9 @@ private struct TopologyParts: ProtobufMessage {
         try fields.varint(9, &clientListNumber)
         try fields.parts(10, &addressBounds, limit: AddressBounds.limit)
         try fields.parts(11, &backups, limit: HashRing.memberLimit)
+        try fields.parts(40, &backedUpArcs, limit: BackedUpArc.limit)
+        try fields.ids(41, &leavingMembers, limit: HashRing.memberLimit)
+        if !fields.isWriting || !backedUpArcs.isEmpty { try fields.varint(42, &epoch) }
         try fields.require(2)
     }
 }

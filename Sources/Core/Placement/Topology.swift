@@ -37,6 +37,10 @@ public struct Topology: Equatable, Sendable {
     public internal(set) var addressBounds: AddressBounds
     /// The backups of the owners' chosen keys, in member order.
     public internal(set) var backups: [Backup]
+    /// The backup nodes of the arcs, sorted by mark; empty unless ``hasBackupRoles``.
+    var backedUpArcs: [BackedUpArc]
+    /// The members that are giving up their keys, and so their backup roles too.
+    public internal(set) var leavingMembers: [NodeID]
     /// The arcs derived from the fields above, cached because every change and every routing table
     /// needs them.
     let layout: ArcLayout
@@ -85,6 +89,8 @@ public struct Topology: Equatable, Sendable {
         reportedAddresses = former?.reportedAddresses ?? []
         addressBounds = former?.addressBounds ?? AddressBounds()
         backups = former?.backups ?? []
+        backedUpArcs = former?.backedUpArcs ?? []
+        leavingMembers = former?.leavingMembers ?? []
         clientListNumber = former?.clientListNumber ?? 0
         guard (1...Version.epochLimit).contains(epoch) else {
             throw .epochOutOfRange(epoch: epoch, limit: Version.epochLimit)

@@ -25,6 +25,12 @@ struct TopologyRules {
                 owners.insert(backup.owner).inserted
             else { throw .invalidBackup(id: backup.id) }
         }
+        try checkMarks(table.backedUpArcs.map(\.mark))
+        let members = Set(table.members.map(\.id))
+        for role in table.backedUpArcs.flatMap(\.roles)
+        where !members.contains(role.node) || role.boundEpoch > table.epoch {
+            throw .invalidBackup(id: role.boundEpoch)
+        }
     }
 
     private func checkMembers() throws(PlacementError) {

@@ -36,7 +36,7 @@ extension ClusterRouter {
                 else { throw .unreadable }
                 tell(effects)
             case .backup:
-                guard backups.handleAnswer(payload.bytes, host, at: now.instant) else {
+                guard backups.handleAnswer(payload.bytes, from: node, host, at: now.instant) else {
                     throw .unreadable
                 }
             default:
@@ -160,7 +160,11 @@ extension ClusterRouter {
     public mutating func applyNote(
         _ frame: PeerFrame, _ payload: UnsafeRawBufferPointer, of node: NodeID
     ) throws(PeerFrameError) {
-        deferred.apply(try NearNote(frame, payload), of: node, in: frame, gate?.pointee, at: now)
+        let note = try NearNote(frame, payload)
+        backups.notedRepeat = note.repeated.map { (frame, $0) }
+        // Even a node that has given up its backups must not run a write twice.
+        if note.repeated != nil { isCareful = true }
+        deferred.apply(note, of: node, in: frame, gate?.pointee, at: now)
     }
 
     /// Starts the reply to another node's request, before the event loop executes its commands.
@@ -176,8 +180,14 @@ extension ClusterRouter {
             identifier, deadline: deadline, isUnordered: isUnordered, isOverdue: isOverdue,
             epoch: forwarder.epoch, at: now.instant,
             note: deferred.takeReplyNote(identifier, deadline: deadline), into: &reply)
+        if isCareful {
+            backups.servedRepeat = backups.notedRepeat.take().flatMap {
+                $0.frame.identifier == identifier && $0.frame.deadline == deadline ? $0.write : nil
+            }
+        }
         // This node's table is at least as new as the sender's, so it has the sender's bound.
         guard let gate, let sender else { return }
+        served?.sender = sender
         served?.addressBound = gate.pointee.table.topology.addressBounds.epoch(of: sender)
     }
 

@@ -108,6 +108,7 @@ package final class ClusterStart {
         settings.protocolVersion = PeerVersions.newest
         settings.release.number = ReleaseText.ownNumber
         settings.release.oldestVersion = PeerVersions.oldest
+        settings.release.backupRolesVersion = PeerVersions.lastingBackups
         settings.stop.drainMilliseconds = told.drainMilliseconds
         if told.keepsItems && told.dataDirectory != nil { settings.stop.lingerMilliseconds = 1_000 }
         var effects: [ControlPlaneInstance.Effect] = []

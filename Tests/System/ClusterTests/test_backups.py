@@ -144,15 +144,15 @@ def test_a_write_waits_for_a_silent_backup_node_and_other_reads_do_not():
             assert reader.get(written) == b"new"
 
 
-def test_a_write_to_a_paused_owner_fails_without_closing_the_connection():
+def test_a_write_to_a_paused_owner_is_repeated_at_the_next_owner():
     with Cluster([1, 1, 1], "--backup", "session:*") as cluster:
         entry = cluster.nodes[0]
         protect(entry)
         key = keys_of(cluster, 1, SESSIONS)[0]
         fill(entry, [key])
         with entry.connect() as client, paused(cluster.nodes[1]):
-            assert client.set(key, b"new") == b"SERVER_ERROR outcome unknown"
-            assert client.get(key) == b"of " + key
+            assert client.set(key, b"new") == b"STORED"
+            assert client.get(key) == b"new"
 
 
 def test_a_node_that_starts_with_a_table_from_before_the_backups_neither_misses_nor_destroys_them():

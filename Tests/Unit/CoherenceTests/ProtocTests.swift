@@ -16,7 +16,8 @@ import Testing
             let bytes = try schema.pass(message.protobuf, as: "Message")
             #expect(try CoherenceMessage(protobuf: bytes) == message)
         }
-        let note = NearFetchesTests.note
+        var note = NearFetchesTests.note
+        note.repeated = RepeatedWrite(id: 1, epoch: 2)
         #expect(try NearNote(protobuf: schema.pass(note.protobuf, as: "NearNote")) == note)
         #expect(schema.unmet.isEmpty, "never compared")
     }

@@ -34,7 +34,10 @@ import Testing
             .admit(member("c")), .backUp(adding: [[1]], removing: []),
         ] as [Command] { _ = state.apply(command) }
         let backup = try #require(state.topology?.backups.first)
-        _ = state.apply(.backup(BackupReport(id: backup.id, .complete), of: backup.owner))
+        _ = state.apply(
+            .backup(
+                BackupReport(id: backup.id, .counted, counts: [BackupCount(items: 2, missing: 1)]),
+                of: backup.owner))
         _ = state.flush([[1], [2]], sweptThrough: 0, at: 5)
         _ = state.flush([], sweptThrough: 5, at: 6)
         _ = state.flush([[3]], sweptThrough: 5, at: 7)
@@ -71,7 +74,11 @@ import Testing
         ]
         let aboutBackups: [Command] = [
             .backUp(adding: [[1]], removing: [[2]]),
-            .backup(BackupReport(id: 3, .stuck), of: NodeID(7)),
+            .backup(BackupReport(id: 3, .stuck, node: NodeID(8)), of: NodeID(7)),
+            .backup(
+                BackupReport(id: 3, .counted, counts: [BackupCount(items: 2, missing: 1)]),
+                of: NodeID(7)),
+            .backupRoles(avoiding: [NodeID(7)]),
         ]
         let locking: [Command] = Self.lockCommands.map { .lock($0) }
         for command in PartsTests.commands + aboutAddresses + aboutBackups + locking {

@@ -22,7 +22,9 @@ import Testing
     init() throws {
         plain = try Topology(founding: Self.members, ring: RingSettings())
         let chosen = try #require(try plain.backingUp(adding: [Array("s:".utf8)], removing: []))
-        backedUp = try chosen.reviewingBackups(after: plain)
+        let first = try chosen.reviewingBackups(after: plain)
+        let roles = try first.assigningBackupRoles(avoiding: []) { _ in 0 }
+        backedUp = try #require(roles).reviewingBackups(after: first)
         let table = try RoutingTable(backedUp, for: Self.members[0].id)
         keys = (0..<2_000).map { "s:\($0)" }.filter { key in
             Array(key.utf8).withUnsafeBytes { table.isOwn(table.route($0.bytes, hash(key))) }
@@ -31,6 +33,10 @@ import Testing
     }
 
     private var source: BackupSource { owner.shard.backups.source }
+    private var node: NodeID { Self.members[1].id }
+    private var work: BackupSource.Work { source.work(for: node, at: owner.now.instant) }
+    /// The prefixes of the items that the last message could not store or find.
+    private var missing: [UInt8] = []
 
     private func install(_ topology: Topology, isSettled: Bool = true) throws {
         for (side, member) in zip([owner, keeper], Self.members) {
@@ -52,10 +58,10 @@ import Testing
         var writer = ByteWriter(capacity: 64)
         let now = owner.now.instant
         repeat {
-            if owner.shard.composeBackup(of: 1, mayScan: true, at: now, into: &writer) {
+            if owner.shard.composeBackup(for: node, of: 1, mayScan: true, at: now, into: &writer) {
                 return Array(writer.unsafeBytes)
             }
-        } while source.canScan && source.maySend(at: now)
+        } while work.canScan && work.maySend
         return nil
     }
 
@@ -66,9 +72,16 @@ import Testing
         let (sender, now) = (Self.members[0].id, keeper.now.instant)
         var reader = HandOffReader(header, written: now)
         var isStored = keeper.shard.acceptsBackup(header, from: sender)
+        missing = []
         while isStored, reader.next(in: bytes) != .end {
+            guard header.kind == .elements else {
+                let prefix = keeper.shard.countBackup(
+                    reader, in: bytes, epoch: owner.shard.epoch, at: now)
+                if let prefix { missing.append(prefix) }
+                continue
+            }
             isStored = keeper.shard.applyBackup(
-                reader, in: bytes, from: sender, requiredFlush: 0, at: now)
+                reader, in: bytes, from: sender, requiredFlush: 0, at: now, missing: &missing)
         }
         return header.answer(isStored ? .applied : .notReady)
     }
@@ -76,7 +89,9 @@ import Testing
     @discardableResult
     private func hear(_ answer: HandOffHeader?) -> Bool {
         let now = owner.now.instant
-        return answer.map { owner.shard.backups.source.handleReply($0, at: now) } ?? false
+        return answer.map {
+            owner.shard.backups.source.handleReply($0, missing: missing, from: node, at: now)
+        } ?? false
     }
 
     private func settle() {
@@ -124,7 +139,7 @@ import Testing
         set(keys[0], "2")
         #expect(hear(answer) && source.awaitedChange(of: hash(keys[0])) != nil)
         settle()
-        #expect(kept(keys[0]) == "2" && !source.awaitsConfirmation)
+        #expect(kept(keys[0]) == "2" && !work.awaitsConfirmation)
     }
 
     @Test func changesGoBeforeTheScan() throws {
@@ -159,7 +174,7 @@ import Testing
         hear(store(try #require(compose())))
         while compose() != nil {}
         #expect(source.completedID == nil)
-        owner.shard.backups.source.restart()
+        owner.shard.backups.source.restart(to: node)
         settle()
         #expect(keys.compactMap(kept).count == keys.count && source.completedID == source.id)
     }
@@ -168,7 +183,7 @@ import Testing
         try begin()
         set(keys[0], "old")
         let late = try #require(compose())
-        owner.shard.backups.source.restart()
+        owner.shard.backups.source.restart(to: node)
         set(keys[0], "new")
         settle()
         #expect(!hear(store(late)) && kept(keys[0]) == "new")
@@ -181,7 +196,7 @@ import Testing
         #expect(!hear(HandOffHeader(message.span.bytes)?.answer(.notReady)) && compose() == nil)
         owner.advance(seconds: 0.004)
         settle()
-        #expect(kept(keys[0]) == "x" && !source.awaitsConfirmation)
+        #expect(kept(keys[0]) == "x" && !work.awaitsConfirmation)
     }
 
     @Test func aChangeOfAKeyThatHasLeftHasAnUnknownOutcome() throws {
@@ -190,6 +205,57 @@ import Testing
         let change = try #require(source.awaitedChange(of: hash(keys[0])))
         try install(backedUp.changing(members: [Self.members[1]]).reviewingBackups(after: backedUp))
         #expect(outcome(through: change) == .unknown && !source.isInUse)
+    }
+
+    @Test func aCountFindsTheItemsThatTheBackupNodeHasLost() throws {
+        for key in keys { set(key) }
+        try begin()
+        for key in keys.prefix(7) { _ = keeper.run("delete \(key)\r\n") }
+        owner.shard.tendBackups(of: 1, at: owner.now.instant)
+        hear(store(try #require(compose())))
+        _ = compose()
+        owner.shard.backups.source.restart(to: node)
+        #expect(source.counts == nil)
+        settle()
+        #expect(source.counts == [BackupCount(items: keys.count, missing: 7)])
+        set(keys[9])
+        let answer = store(try #require(compose()))
+        missing = [0]
+        #expect(hear(answer) && source.counts?.first?.missing == 8)
+    }
+
+    @Test func aStateBringsTheReceiptsOfALostMessage() throws {
+        try begin()
+        let now = owner.now.instant
+        let key = Array(keys[0].utf8)
+        var last: [UInt8]?
+        for id: UInt8 in [1, 2] {
+            set(keys[0], "\(id)")
+            [id].withUnsafeBytes {
+                owner.shard.keepReceipt(
+                    UInt64(id), reply: $0, key.span.bytes, hash(keys[0]), at: now)
+            }
+            last = compose()
+        }
+        _ = store(try #require(last))
+        let found = [1, 2, 3].map { keeper.shard.backups.receipts.find($0, at: now) }
+        #expect(found == [.executed([1]), .executed([2]), .notExecuted])
+    }
+
+    @Test func droppedReceiptsMakeOutcomesUnknownUntilTheyWouldHaveExpired() {
+        var receipts = WriteReceipts()
+        let now = owner.now.instant
+        let reply = [UInt8](repeating: 7, count: 247)
+        let count = UInt64(WriteReceipts.blockLimit * WriteReceipts.blockBytes / 256)
+        for id in 0...count {
+            reply.withUnsafeBytes {
+                WriteReceipts.encode(id, reply: $0) { receipts.add($0, at: now) }
+            }
+        }
+        #expect(receipts.find(0, at: now) == .unknown)
+        #expect(receipts.find(count, at: now) == .executed(reply))
+        receipts.expire(at: now + WriteReceipts.lifetime)
+        #expect(receipts.find(count, at: now + WriteReceipts.lifetime) == .notExecuted)
     }
 
     @Test func endingTheBackupConfirmsItsChangesAndFreesItsItems() throws {

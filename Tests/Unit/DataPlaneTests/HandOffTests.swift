@@ -416,7 +416,8 @@ import Testing
         var writer = ByteWriter(capacity: 64)
         header.encode(into: &writer)
         var elements = HandOffWriter()
-        elements.append(removed: Array("abc".utf8), to: &writer)
+        let removed = Array("abc".utf8)
+        elements.append(removed: removed.span.bytes, to: &writer)
         let whole = Array(writer.unsafeBytes)
         #expect(HandOffHeader(whole.span.bytes) == header)
         for count in 0..<whole.count {

@@ -33,6 +33,11 @@ import Testing
         let protected = try founded.reviewingBackups(after: founded)
         let widened = try protected.losing(id("node-0")).backingUp(adding: [[2]], removing: [])
         samples.append(try #require(widened).reviewingBackups(after: protected))
+        let roles = try protected.assigningBackupRoles(avoiding: [NodeID(7)]) { _ in 0 }
+        var withRoles = try #require(roles)
+        withRoles.backedUpArcs[0].isReturning = true
+        let hiding = withRoles.hidingOlderValues(at: NodeID(7))
+        samples.append(try #require(try hiding.backingUp(adding: [[9]], removing: [])))
         for topology in samples {
             let bytes = try schema.pass(topology.protobuf, as: "Topology")
             #expect(try Topology(protobuf: bytes) == topology)

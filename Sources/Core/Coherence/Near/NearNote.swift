@@ -15,6 +15,8 @@ public struct NearNote: Equatable, Sendable {
     public var release: NearRelease?
     /// In a reply: the owner's answer to each fetch.
     public var grants: [NearGrant] = []
+    /// The first attempt of the request's write, which any node may note.
+    public var repeated: RepeatedWrite?
 
     /// Creates an empty note.
     public init() {}
@@ -131,6 +133,7 @@ extension NearNote: ProtobufMessage {
         try fields.parts(1, &fetches, limit: Self.limit)
         try fields.part(2, &release)
         try fields.parts(3, &grants, limit: Self.limit)
+        try fields.part(40, &repeated)
     }
 }
 

@@ -1,4 +1,4 @@
-// Passes an owner's reports on its backup to the log.
+// Passes an owner's reports on its backup, and the leader's changes of backup roles, to the log.
 import Placement
 import Primitives
 import Raft
@@ -19,10 +19,37 @@ extension ControlPlaneInstance {
         else { return }
         let isNews =
             switch report.status {
-            case .complete: state.backups.completed(by: id) != report.id
+            case .counted:
+                state.backups.completed(by: id) != report.id
+                    || state.backups.counts(of: id) != report.counts
+            case .complete: topology.hasBackupRoles || state.backups.completed(by: id) != report.id
             case .stuck: topology.members.count { $0.weight > 0 && !$0.isNear } > 2
             }
         if isNews { propose(.backup(report, of: id), for: .backup, at: now, &effects) }
+    }
+
+    /// Returns true if the table is to get backup roles, once its hand-offs have ended.
+    func lacksBackupRoles(_ topology: Topology) -> Bool {
+        !topology.ring.backups.isEmpty && !topology.hasBackupRoles
+            && supports(settings.release.backupRolesVersion)
+            // An older node that is down must be able to come back.
+            && !swim.members.contains {
+                (1..<settings.release.backupRolesVersion).contains($0.metadata.protocolVersion)
+            }
+    }
+
+    /// Returns the command that gives a table its backup roles, or moves them off leaving members.
+    func backupRoleChange(_ topology: Topology) -> Command? {
+        let isFirst = lacksBackupRoles(topology) && topology.handOffs.isEmpty
+        guard isFirst || topology.hasBackupRoles else { return nil }
+        let overrides = state.operatorOverrides
+        let leaving = topology.members.filter { member in
+            guard member.weight > 0 else { return false }
+            let known = member.id == id ? swim.myself : swim.member(member.id)
+            let weight = overrides.weight(of: member.id) ?? known.map { Int($0.metadata.weight) }
+            return weight == 0 || overrides.isDraining(member.id, bootID: member.bootID)
+        }.map(\.id)
+        return isFirst || leaving != topology.leavingMembers ? .backupRoles(avoiding: leaving) : nil
     }
 }
 

@@ -44,10 +44,12 @@ extension ControlPlaneInstance {
         }
     }
 
-    /// Waits until this node's arcs are handed off, or the drain timeout expires.
+    /// Waits until this node's arcs and backups are handed off, or the drain timeout expires.
     private mutating func leaveItems(at now: Instant, _ effects: inout [Effect]) {
         // Without a lease, the table may be outdated.
-        if let leaving, state.topology?.handOffs.isEmpty == false, now < lease.end {
+        if let leaving, let topology = state.topology,
+            !topology.handOffs.isEmpty || !topology.owns(id), now < lease.end
+        {
             let end = now.advanced(by: .milliseconds(settings.stop.drainMilliseconds.lowerBound))
             self.leaving?.deadline = min(end, leaving.limit)
         }
@@ -62,7 +64,8 @@ extension ControlPlaneInstance {
         guard let topology = state.topology, settings.movesItems,
             mayHandOff || now < leaving.lingersUntil,
             // The final updates may still be in flight until this node's hand-off has ended.
-            topology.owns(id) || topology.handOffs.contains(where: { $0.source == id }),
+            topology.owns(id) || topology.handOffs.contains(where: { $0.source == id })
+                || topology.hasBackupsToPassOn(id),
             topology.members.contains(where: { $0.id != id && $0.weight > 0 })
         else {
             self.leaving = Leaving(

@@ -221,13 +221,13 @@ extension ControlPlaneInstance {
             ?? false
     }
 
-    /// Returns the number of other voters in a node's zone.
+    /// Returns the number of other voters in a node's zone or, without one, at its address.
     private func voterCount(
         besides node: NodeID, _ present: RaftInstance.Configuration, _ topology: Topology
     ) -> Int {
         func zone(_ node: NodeID) -> String {
-            topology.memberIndex(of: node).map { topology.members[$0].zone }
-                ?? swim.member(node)?.metadata.zone ?? ""
+            topology.memberIndex(of: node).map { topology.members[$0].failureDomain }
+                ?? swim.member(node).flatMap { Member($0) }?.failureDomain ?? ""
         }
         let own = zone(node)
         return present.voters.count { $0 != node && zone($0) == own }

@@ -102,7 +102,7 @@ extension ControlPlaneInstance {
                 return .abortHandOff(handOff.id)
             case (.copying, .caughtUp)
             where isAlive(handOff.target) && !isRestarting(handOff.target, at: now)
-                && !isRestarting(handOff.source, at: now):
+                && !isRestarting(handOff.source, at: now) && topology.hasBackedUp(handOff):
                 return .switchHandOff(handOff.id)
             case (.copying, .failed):
                 handOffs.noteFailure(
@@ -121,6 +121,7 @@ extension ControlPlaneInstance {
     /// Returns the next hand-off that brings the cluster closer to balance.
     mutating func nextHandOff(_ topology: Topology, at now: Instant) -> Command? {
         guard settings.movesItems, !state.operatorOverrides.isPaused else { return nil }
+        guard !lacksBackupRoles(topology) else { return nil }
         let rebalancing = handOffs.rebalancing(
             topology, state.operatorOverrides, ranges.latest(at: now))
         let alive = topology.members.map(\.id).filter { isAlive($0) && !isRestarting($0, at: now) }

@@ -22,7 +22,7 @@ extension ControlPlaneInstance {
     /// Returns the weight to record for a member that joins or changes.
     ///
     /// Weight 0 would reassign its arcs immediately, without their items. So a draining member
-    /// keeps its weight until all its arcs are handed off.
+    /// keeps its weight until other nodes have its arcs and its backups.
     func weight(of member: Member, _ topology: Topology) -> Int {
         // Ignore a drain if no other owner is alive.
         let isDraining =
@@ -37,7 +37,7 @@ extension ControlPlaneInstance {
             present.bootID == member.bootID || present.bootID == member.heirOf,
             // Also keep the weight while the member is receiving arcs. Otherwise those arcs would
             // go to a member that has none of their items.
-            topology.owns(present.id)
+            topology.owns(present.id) || topology.hasBackupsToPassOn(present.id)
                 || topology.handOffs.contains(where: { $0.target == present.id })
         else { return wanted }
         return present.weight

@@ -34,6 +34,8 @@ struct HandOffScheduler: Sendable {
     var delivered: UInt64 = 0
     /// The epoch of the latest restamping that this node's shards have completed.
     var restampedEpoch: UInt64 = 0
+    /// The operators' requests that wait until no hand-off is between its switch and its end.
+    var waitingRequests: [(request: Request, ticket: UInt64, deadline: Instant)] = []
     /// The last plan and its inputs, cached because planning is slow.
     private var plan: (for: Basis, needed: Rebalancing)?
     /// The maximum share of the ring that the next hand-off moves.

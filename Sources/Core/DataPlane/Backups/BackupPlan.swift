@@ -1,6 +1,6 @@
 // A routing table, as one process needs it for its backups.
 public import Placement
-import Primitives
+public import Primitives
 
 /// The backups that one process sends and receives under one routing table.
 public final class BackupPlan: Sendable {
@@ -10,43 +10,68 @@ public final class BackupPlan: Sendable {
     public let outgoing: Backup?
     /// The backups that this node keeps for other owners.
     public let incoming: [Backup]
-    /// True if the table lists this process, and not another one of the same node.
-    let isListed: Bool
+    /// The nodes to which this node sends its chosen keys.
+    public let nodes: [NodeID]
+    /// Those of them that are to be sent all items of some arc.
+    public let incompleteNodes: [NodeID]
+    /// True if this node may have items that it has changed before a crash, and never sent.
+    let isInDoubt: Bool
+    /// This node's ID; nil unless the table lists this process, and not another one of the node.
+    private let id: NodeID?
+
+    var isListed: Bool { id != nil }
 
     /// Collects the backups in `table` that involve this node's current process, `bootID`.
     public init(_ table: RoutingTable, bootID: UInt64) {
         let own = table.ownIndex.map { table.topology.members[$0] }
         let id = own?.bootID == bootID ? own?.id : nil
         self.table = table
-        isListed = id != nil
+        self.id = id
         outgoing = id.flatMap(table.topology.backup)
-        incoming = table.topology.backups.filter { $0.node == id }
+        let all = table.backupNodes
+        incoming = zip(table.topology.members, all).compactMap { member, nodes in
+            nodes.contains { $0 == id } ? table.topology.backup(of: member.id) : nil
+        }
+        nodes = outgoing == nil ? [] : table.ownIndex.map { all[$0] } ?? []
+        let roles = outgoing == nil ? [] : table.incompleteBackupRoles
+        incompleteNodes = nodes.filter { node in
+            !table.topology.hasBackupRoles || roles.contains { $0.node == node }
+        }
+        isInDoubt = roles.contains { $0.state == .doubtful }
     }
 
-    /// Returns the bound of a key that this node sends to its backup node; nil for other keys.
-    func bound(ofOwn key: RawSpan, _ hash: KeyHash) -> Version? {
+    /// Returns the backup nodes of a key that this node sends; nil for other keys.
+    func place(ofOwn key: RawSpan, _ hash: KeyHash) -> BackupPlace? {
         guard outgoing != nil, let place = table.backup(of: key, hash),
-            place.owner == table.ownIndex
+            place.sender == table.ownIndex, !place.roles.isEmpty
         else { return nil }
-        return place.bound
+        return place
+    }
+
+    /// Returns this node's role for a key that it backs up; nil for other keys.
+    func role(ofKept key: RawSpan, _ hash: KeyHash) -> BackupRole? {
+        guard let id else { return nil }
+        return table.backup(of: key, hash)?.role(of: id)
     }
 
     /// Returns the lowest valid version of a key that this node backs up; nil for other keys.
     func bound(ofKept key: RawSpan, _ hash: KeyHash) -> Version? {
-        guard !incoming.isEmpty, let place = table.backup(of: key, hash),
-            place.node == table.ownIndex
-        else { return nil }
-        return max(place.bound, table.minVersion(of: key, hash))
+        role(ofKept: key, hash).map { max($0.bound, table.minVersion(of: key, hash)) }
     }
 
-    /// Returns true if an item is a valid backup of another owner's key.
+    /// Returns true if a chosen item is valid on this node, as a backup or as its own.
     func keeps(_ item: Version, _ key: RawSpan, _ hash: KeyHash) -> Bool {
-        bound(ofKept: key, hash).map { item >= $0 } ?? false
+        if let bound = bound(ofKept: key, hash) { return item >= bound }
+        return isListed && table.topology.hasBackupRoles
+            && table.backup(of: key, hash)?.sender == table.ownIndex
+            && item >= table.minVersion(of: key, hash)
     }
 
-    /// Returns true if this process has owned a key without interruption since `epoch`.
+    /// Returns true if no other process has changed a key since this one did so in `epoch`.
     func hasOwned(_ key: RawSpan, _ hash: KeyHash, since epoch: UInt64) -> Bool {
         let route = table.route(key, hash)
-        return isListed && table.isOwn(route) && table.arcEpoch(route) <= epoch
+        // The source of a hand-off still sends its changes after the switch.
+        guard table.isOwn(route) else { return place(ofOwn: key, hash) != nil }
+        return isListed && table.arcEpoch(route) <= epoch
     }
 }

@@ -3,13 +3,22 @@ import Placement
 import Primitives
 import Storage
 
-/// A shard's scan for its backup: first for all items, and later again for those that are read.
+/// A shard's scans for one backup node, one at a time.
 struct BackupScan {
+    /// The items that a scan looks for.
+    enum Purpose {
+        /// The items of the arcs whose role is not complete.
+        case copy
+        /// The items that have been read, which the backup node may have evicted.
+        case refresh
+        /// All items, of which only the keys are sent.
+        case count
+    }
+
     /// The place from which a scan continues.
     struct Position {
         var cursor = ShardCursor(bucketsPerStep: 96)
-        /// True if the scan looks only for items that have been read.
-        let isRefresh: Bool
+        let purpose: Purpose
     }
 
     /// The size above which an item is sent after its bucket, so that messages stay small.
@@ -19,17 +28,17 @@ struct BackupScan {
     private var position: Position?
     /// The large items that are still to be sent, and the position at which they were found.
     private var large: (keys: [[UInt8]], foundAt: Position)?
-    /// True from a scan's first step until all its messages are confirmed.
-    private var isUnconfirmed = false
-    /// The plan under which all items have been confirmed, if the backup has continued since.
-    private(set) var completed: BackupPlan?
+    /// The scan that has begun, until all its messages are confirmed.
+    private(set) var purpose: Purpose?
     private var wantsRefresh = false
 
     /// The position to return to if the next message is lost; nil if there is nothing to send.
     var start: Position? { large?.foundAt ?? position }
 
-    /// Starts a scan for the items that a new plan adds.
-    mutating func begin() { rewind(to: Position(isRefresh: false)) }
+    mutating func begin(_ purpose: Purpose) {
+        self.purpose = purpose
+        rewind(to: Position(purpose: purpose))
+    }
 
     mutating func rewind(to start: Position) {
         position = start
@@ -38,19 +47,13 @@ struct BackupScan {
 
     /// Asks for another scan of the items that are read, after the one that is under way.
     mutating func refresh() {
-        if !isUnconfirmed && start == nil {
-            rewind(to: Position(isRefresh: true))
-        } else {
-            wantsRefresh = true
-        }
+        if purpose == nil { begin(.refresh) } else { wantsRefresh = true }
     }
 
-    /// Ends the scan if it has nothing left to send; call this once its messages are confirmed.
-    mutating func finish(_ plan: BackupPlan) {
-        guard start == nil, isUnconfirmed else { return }
-        isUnconfirmed = false
-        completed = plan
-        if wantsRefresh { rewind(to: Position(isRefresh: true)) }
+    /// Ends the scan; call this once it has nothing left to send and its messages are confirmed.
+    mutating func finish() {
+        purpose = nil
+        if wantsRefresh { begin(.refresh) }
         wantsRefresh = false
     }
 
@@ -64,30 +67,29 @@ struct BackupScan {
     }
 
     /// Returns the small items of the next buckets that must be sent, about `room` bytes of them.
-    mutating func step(_ store: inout Store, _ plan: BackupPlan, room: Int, at now: Instant)
-        -> [(item: Item, hash: KeyHash, bound: Version)]
-    {
+    mutating func step(
+        _ store: inout Store, _ plan: BackupPlan, for node: NodeID, room: Int, at now: Instant
+    ) -> [(item: Item, hash: KeyHash)] {
         guard let from = position else { return [] }
-        isUnconfirmed = true
-        let known = from.isRefresh ? nil : completed
         var next = from
         var room = room
         var keys: [[UInt8]] = []
-        var found: [(item: Item, hash: KeyHash, bound: Version)] = []
-        store.visit(&next.cursor, frequency: from.isRefresh ? 1 : 0, at: now) { item in
+        var found: [(item: Item, hash: KeyHash)] = []
+        let sendsValues = from.purpose != .count
+        store.visit(&next.cursor, frequency: from.purpose == .refresh ? 1 : 0, at: now) { item in
             let key = item.keyBytes
             guard plan.table.isChosen(key.bytes), case let hash = KeyHash(of: key.bytes),
-                let bound = plan.bound(ofOwn: key.bytes, hash),
-                known?.bound(ofOwn: key.bytes, hash) != bound,
+                let role = plan.place(ofOwn: key.bytes, hash)?.role(of: node),
+                from.purpose != .copy || role.state != .complete,
                 item.attributes.version >= plan.table.minVersion(of: key.bytes, hash)
             else { return true }
-            if item.isOnFlash || item.valueBytes.count > Self.largeBytes {
+            if sendsValues, item.isOnFlash || item.valueBytes.count > Self.largeBytes {
                 keys.append(Array(key))
                 return true
             }
-            found.append((item, hash, bound))
+            found.append((item, hash))
             // The backup node's clients wait while it stores a message, so count each item too.
-            room -= key.count + item.valueBytes.count + 400
+            room -= key.count + (sendsValues ? item.valueBytes.count + 400 : 200)
             return room > 0
         }
         large = keys.isEmpty ? nil : (keys, from)

@@ -76,6 +76,8 @@ public struct ShardBackups {
     /// The stream of this node's own chosen keys.
     public var source = BackupSource()
     var sink = BackupSink()
+    /// The receipts of recent forwarded writes, of both sides.
+    public internal(set) var receipts = WriteReceipts()
     /// The number of states that this shard has stored as a backup node.
     public internal(set) var storedCount: UInt64 = 0
 

@@ -17,6 +17,8 @@ extension ShardInstance {
     mutating func mayCopy(_ item: Item?, _ hash: KeyHash) -> Bool {
         guard backups.source.awaitedChange(of: hash) == nil else { return false }
         guard let item else { return true }
+        let key = item.keyBytes
+        if backups.source.doubts(key.bytes, hash) { return false }
         return !item.attributes.state.isLeased && !item.isOnFlash
     }
 

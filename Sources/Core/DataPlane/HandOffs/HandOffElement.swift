@@ -8,6 +8,8 @@
 //           [fill lease]
 //   key, value
 //
+// In a backup, the byte 0xFF, a length and some receipts (`WriteReceipts`) may come first.
+//
 // That is about 7 bytes of overhead. Protocol Buffers would take more CPU time than copying the
 // data.
 import Primitives
@@ -47,7 +49,12 @@ struct HandOffElement {
         static let all: Fields = [.flags, .expiry, .clientCAS, .fence, .lease, .wasRead]
     }
 
+    /// The byte that announces receipts, with which no element begins.
+    static let receiptsMark: UInt8 = 0xFF
+
     var kind: Kind
+    /// The range of the receipts in the received bytes.
+    var receipts: Range<Int>
     var attributes = ItemAttributes(version: Version(value: 0))
     var lease: Lease?
     var wasRead: Bool
@@ -69,6 +76,8 @@ extension HandOffElement {
         _ bytes: RawSpan, at position: inout Int, written moment: Instant, after previous: UInt64
     ) {
         var numbers = HandOffNumbers(bytes: bytes, position: position)
+        guard let receipts = numbers.receipts() else { return nil }
+        self.receipts = receipts
         guard let head = numbers.head(after: previous), head.fields.isSubset(of: .all),
             head.kind == .item || head.fields.isEmpty,
             head.kind == .item || head.valueCount == 0, head.keyCount <= 250
@@ -148,6 +157,18 @@ private struct HandOffNumbers: ~Escapable {
     /// Reads an optional field, or returns 0 if the element does not have it.
     mutating func next(_ field: HandOffElement.Fields, of head: Head) -> UInt64? {
         head.fields.contains(field) ? varint() : 0
+    }
+
+    /// Passes over the receipts before an element, and returns their range.
+    mutating func receipts() -> Range<Int>? {
+        let start = position
+        guard byte() == HandOffElement.receiptsMark else {
+            position = start
+            return start..<start
+        }
+        guard let count = varint(), count <= left else { return nil }
+        position += Int(count)
+        return position - Int(count)..<position
     }
 
     private mutating func byte() -> UInt8? {

@@ -25,6 +25,8 @@ public struct HandOffHeader: Equatable, Sendable {
         case askChanges
         /// The source sends the changed keys as a ``KeyFilter``, or no payload if they are unknown.
         case changes
+        /// An owner asks its backup node which of these keys it lacks.
+        case count
     }
 
     /// The size of a header without the optional ``knownFlush`` field.

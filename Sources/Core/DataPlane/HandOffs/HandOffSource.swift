@@ -9,6 +9,17 @@ import Placement
 import Primitives
 import Storage
 
+/// The keys that a hand-off's own stream carries.
+struct MovedKeys: Sendable {
+    let arcs: ArcSet
+    /// The keys that the target gets as a backup node instead.
+    let chosen: BackupList
+
+    func contains(_ key: RawSpan, _ hash: KeyHash) -> Bool {
+        arcs.contains(key, hash) && (chosen.isEmpty || !chosen.contains(key))
+    }
+}
+
 /// The state of one shard while it sends arcs to another node.
 public struct HandOffSource: Sendable {
     /// The maximum number of unacknowledged bytes in flight.
@@ -66,7 +77,8 @@ public struct HandOffSource: Sendable {
 
     /// The hand-off ID.
     public let id: UInt64
-    let arcs: ArcSet
+    let moved: MovedKeys
+    var arcs: ArcSet { moved.arcs }
     private let stream: Int
     private let streamCount: Int
     private var phase = Phase.opening
@@ -103,11 +115,11 @@ public struct HandOffSource: Sendable {
     public private(set) var itemCount: UInt64 = 0
 
     init(
-        _ id: UInt64, _ arcs: ArcSet, inheritedSince: UInt64?, stream: Int, of streamCount: Int
+        _ id: UInt64, _ moved: MovedKeys, inheritedSince: UInt64?, stream: Int, of streamCount: Int
     ) {
         self.id = id
         self.inheritedSince = inheritedSince
-        self.arcs = arcs
+        self.moved = moved
         self.stream = stream
         self.streamCount = streamCount
     }
@@ -181,16 +193,19 @@ public struct HandOffSource: Sendable {
             if phase == .closing && sent.isEmpty { phase = .ended }
         case .refused: phase = .ended
         case .askChanges: isAsked = phase == .opening
-        case .notReady, .open, .elements, .final, .changes: break
+        case .notReady, .open, .elements, .final, .changes, .count: break
         }
     }
 
     // MARK: Building messages
 
     /// Appends the next message, if there is anything to send.
+    ///
+    /// The stream ends only if `isBackedUp`: the backup nodes have every change of the arcs.
     mutating func compose(
         _ store: inout Store, _ fills: inout FillLeases, _ changes: ChangeMemory,
-        knownFlush: UInt64, awaitedFlush: UInt64, at now: Instant, into writer: inout ByteWriter
+        knownFlush: UInt64, awaitedFlush: UInt64, isBackedUp: Bool, at now: Instant,
+        into writer: inout ByteWriter
     ) -> Step {
         let silence = now - lastMessage
         switch phase {
@@ -242,7 +257,9 @@ public struct HandOffSource: Sendable {
                 ? scanHot(&store, &fills, at: now, until: end, &writer)
                 : scan(&store, &fills, at: now, until: end, &writer)
         }
-        if backlog.changed.isEmpty && isScanned && isFinishing { writeFences(until: end, &writer) }
+        if backlog.changed.isEmpty && isScanned && isFinishing && isBackedUp {
+            writeFences(until: end, &writer)
+        }
         return close(message, from: start, canScan: canScan, at: now, &writer)
     }
 
@@ -347,7 +364,7 @@ public struct HandOffSource: Sendable {
                 write(item, hash, &fills, at: now, &writer)
                 if item.isLoaded { store.unload(key.span.bytes, hash: hash, at: now) }
             } else {
-                elements.append(removed: key, to: &writer)
+                elements.append(removed: key.span.bytes, to: &writer)
             }
             keys.removeNext()
             message.keys.append(key)
@@ -364,7 +381,7 @@ public struct HandOffSource: Sendable {
             let key = item.keyBytes
             let hash = KeyHash(of: key.bytes)
             guard !item.isOnFlash, item.valueBytes.count <= Self.largeBytes,
-                arcs.contains(key.bytes, hash),
+                moved.contains(key.bytes, hash),
                 backlog.changed.isEmpty || !backlog.changed.contains(Array(key)),
                 hot.insert(hash.value).inserted
             else { return true }
@@ -384,13 +401,13 @@ public struct HandOffSource: Sendable {
         var found: [(item: Item, hash: KeyHash)] = []
         found.reserveCapacity(Self.messageBytes / Self.elementBytes)
         var room = end - writer.count - elements.count * Self.elementBytes
-        let arcs = arcs
+        let moved = moved
         let hot = hot
         let changed = backlog.changed
         store.visit(&next, at: now) { item in
             let key = item.keyBytes
             let hash = KeyHash(of: key.bytes)
-            guard arcs.contains(key.bytes, hash), hot.isEmpty || !hot.contains(hash.value),
+            guard moved.contains(key.bytes, hash), hot.isEmpty || !hot.contains(hash.value),
                 changed.isEmpty || !changed.contains(Array(key))
             else { return true }
             if item.isOnFlash || item.valueBytes.count > Self.largeBytes {

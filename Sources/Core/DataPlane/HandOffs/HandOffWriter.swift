@@ -51,10 +51,19 @@ struct HandOffWriter {
     }
 
     /// Appends an element saying that a key has no item.
-    mutating func append(removed key: [UInt8], to writer: inout ByteWriter) {
-        writer.reserve(Self.headLimit + key.count)
-        appendHead(.removed, [], [], key.count, 0, version, to: &writer)
-        writer.appendReserved(key.span.bytes)
+    mutating func append(removed key: RawSpan, to writer: inout ByteWriter) {
+        writer.reserve(Self.headLimit + key.byteCount)
+        appendHead(.removed, [], [], key.byteCount, 0, version, to: &writer)
+        writer.appendReserved(key)
+    }
+
+    /// Appends the receipts, if any, of the writes that the next element shows.
+    func append(receipts: [UInt8], to writer: inout ByteWriter) {
+        guard !receipts.isEmpty else { return }
+        writer.reserve(Self.headLimit + receipts.count)
+        writer.appendReserved(HandOffElement.receiptsMark)
+        put(UInt64(receipts.count), &writer)
+        writer.appendReserved(receipts.span.bytes)
     }
 
     /// Appends the highest fencing token of the key with this hash.

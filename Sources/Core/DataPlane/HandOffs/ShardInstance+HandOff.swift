@@ -15,16 +15,19 @@ extension ShardInstance {
     /// - Parameters:
     ///   - id: The hand-off ID.
     ///   - arcs: The arcs to move.
+    ///   - chosen: The keys that the target gets as a backup node instead.
     ///   - inheritedSince: The epoch since which this node has held the arcs that the target owned
     ///     before, or nil if the target owned none of them.
     ///   - streamCount: The number of shards on this node.
     public mutating func beginHandOff(
-        _ id: UInt64, _ arcs: ArcSet, inheritedSince: UInt64? = nil, of streamCount: Int
+        _ id: UInt64, _ arcs: ArcSet, without chosen: BackupList = BackupList(),
+        inheritedSince: UInt64? = nil, of streamCount: Int
     ) {
         guard !handOffs.contains(where: { $0.id == id }) else { return }
         handOffs.append(
             HandOffSource(
-                id, arcs, inheritedSince: inheritedSince, stream: index, of: streamCount))
+                id, MovedKeys(arcs: arcs, chosen: chosen), inheritedSince: inheritedSince,
+                stream: index, of: streamCount))
         isHandingOff = true
     }
 
@@ -67,8 +70,11 @@ extension ShardInstance {
         _ id: UInt64, at now: Instant, into writer: inout ByteWriter
     ) -> HandOffSource.Step {
         guard let place = place(of: id) else { return .idle }
+        let isBackedUp =
+            handOffs[place].isFinishing && backups.source.hasConfirmed(handOffs[place].arcs)
         return handOffs[place].compose(
             &store, &fills, changes, knownFlush: flushes.newest, awaitedFlush: flushes.latest,
+            isBackedUp: isBackedUp,
             at: now, into: &writer)
     }
 
@@ -97,7 +103,7 @@ extension ShardInstance {
 
     /// Returns true if writes to a key should wait because its hand-off cannot keep up.
     public mutating func isFallingBehind(_ key: RawSpan, _ hash: KeyHash) -> Bool {
-        handOffs.contains { $0.isFallingBehind && $0.arcs.contains(key, hash) }
+        handOffs.contains { $0.isFallingBehind && $0.moved.contains(key, hash) }
     }
 
     // MARK: The target
@@ -227,18 +233,22 @@ extension ShardInstance {
         return true
     }
 
+    /// Stores an item from another node, and returns false if it does not fit.
+    @discardableResult
     mutating func receive(
         _ element: HandOffElement, _ attributes: ItemAttributes, _ key: RawSpan, _ hash: KeyHash,
         _ value: RawSpan, at now: Instant
-    ) {
+    ) -> Bool {
         do {
             try store.putCopy(
                 key, hash: hash, value: value, attributes: attributes, wasRead: element.wasRead,
                 at: now)
             if let lease = element.lease { fills.receive(hash, attributes.cas, lease, at: now) }
+            return true
         } catch {
             // Any item already stored for this key is stale.
             drop(key, hash, at: now)
+            return false
         }
     }
 
@@ -272,7 +282,7 @@ extension ShardInstance {
         // until the shard issues higher versions, so that a later flush invalidates these items
         // too.
         if let purge = sink?.purge, !purge.isDone, purge.keptEpoch <= epoch {
-            sink?.purge?.step(&store, at: now)
+            sink?.purge?.step(&store, sparing: backups.sink.plan, at: now)
             if let done = sink?.purge, done.isDone { keptItems &+= UInt64(done.keptCount) }
             return true
         }

@@ -5,11 +5,11 @@ public import Primitives
 /// For each address that has reopened, the epoch before which it hides values from its clients.
 ///
 /// Other addresses still serve such a value, until a command through this one may change it.
-public struct AddressBounds: Equatable, Sendable {
+public struct AddressBounds: Hashable, Sendable {
     /// The maximum number of bounds; those of former members are dropped, oldest first.
     public static let limit = HashRing.memberLimit + 256
 
-    struct Entry: Equatable, Sendable {
+    struct Entry: Hashable, Sendable {
         var member: NodeID
         var epoch: UInt64
     }

@@ -53,9 +53,9 @@ public struct ArcRecord: Hashable, Sendable, Marked {
     }
 
     /// Returns the record of the arc after its backup node has taken it over in `epoch`.
-    func promoted(_ backup: Backup, in epoch: UInt64) -> ArcRecord {
+    func promoted(bound: Version, in epoch: UInt64) -> ArcRecord {
         var record = ArcRecord(mark, startingAt: epoch)
-        record.minChosenVersion = max(lowestVersion, bound(in: backup))
+        record.minChosenVersion = max(lowestVersion, bound)
         return record
     }
 

@@ -1,5 +1,5 @@
 // The setting `kiln backup`.
-import Primitives
+public import Primitives
 
 /// The prefixes of the keys that a cluster backs up, which are called the chosen keys.
 public struct BackupList: Hashable, Sendable {
@@ -12,6 +12,8 @@ public struct BackupList: Hashable, Sendable {
         var prefix: [UInt8]
         /// The version below which items were forgotten before their keys were chosen.
         var floor = Version.lowest
+        /// The address bounds from before the keys were chosen, which keep hiding their values.
+        var hidden = AddressBounds()
     }
 
     /// The prefixes, in the order in which they were added.
@@ -40,9 +42,32 @@ public struct BackupList: Hashable, Sendable {
         }
     }
 
-    mutating func add(_ added: [[UInt8]], floor: Version) {
+    /// Returns the epoch before which a node's address hides a key's values; nil if not chosen.
+    public func addressBound(of key: RawSpan, at node: NodeID) -> UInt64? {
+        key.withUnsafeBytes { key in
+            for entry in entries where key.starts(with: entry.prefix) {
+                return entry.hidden.epoch(of: node)
+            }
+            return nil
+        }
+    }
+
+    /// Returns the index of the longest prefix that chooses a key, under which it is counted.
+    public func index(of key: RawSpan) -> Int? {
+        key.withUnsafeBytes { key in
+            entries.indices.lazy.filter { key.starts(with: entries[$0].prefix) }
+                .max { entries[$0].prefix.count < entries[$1].prefix.count }
+        }
+    }
+
+    /// Returns true if this list has a prefix that `other` lacks.
+    func isWider(than other: BackupList) -> Bool {
+        prefixes.contains { !other.prefixes.contains($0) }
+    }
+
+    mutating func add(_ added: [[UInt8]], floor: Version, hidden: AddressBounds = AddressBounds()) {
         for prefix in added where !prefixes.contains(prefix) {
-            entries.append(Entry(prefix: prefix, floor: floor))
+            entries.append(Entry(prefix: prefix, floor: floor, hidden: hidden))
         }
     }
 
@@ -59,5 +84,6 @@ extension BackupList.Entry: ProtobufMessage {
     mutating func visit(_ fields: inout ProtobufFields) throws(ProtobufError) {
         try fields.bytes(1, &prefix, limit: BackupList.prefixLimit)
         try fields.varint(2, &floor.value)
+        try fields.parts(3, &hidden.entries, limit: AddressBounds.limit)
     }
 }

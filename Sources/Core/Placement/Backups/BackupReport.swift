@@ -1,4 +1,5 @@
 // What an owner's data plane tells its control plane about its backup.
+public import Primitives
 
 /// An owner's report on its backup, which it repeats while it applies.
 public struct BackupReport: Equatable, Sendable {
@@ -8,13 +9,24 @@ public struct BackupReport: Equatable, Sendable {
         case complete = 1
         /// The backup node confirms nothing, so the owner needs another.
         case stuck
+        /// The owner has asked its backup node for each of its items.
+        case counted
     }
 
     /// The backup's ID.
     public var id: UInt64
     /// The state being reported.
     public var status: Status
+    /// The node that confirms nothing; 0.3.0 names none.
+    public var node: NodeID?
+    /// The result of a count, for each prefix.
+    public var counts: [BackupCount]
 
     /// Creates a report on the backup `id`.
-    public init(id: UInt64, _ status: Status) { (self.id, self.status) = (id, status) }
+    public init(id: UInt64, _ status: Status, node: NodeID? = nil, counts: [BackupCount] = []) {
+        self.id = id
+        self.status = status
+        self.node = node
+        self.counts = counts
+    }
 }

@@ -1,12 +1,22 @@
 // The part of a routing table that exists only in a cluster with backups.
 public import Primitives
 
-/// The place where a chosen key is backed up.
+/// The nodes on which a chosen key is backed up.
 public struct BackupPlace: Equatable, Sendable {
-    /// The key's owner and its backup node, as indices into the topology's members.
-    public let owner, node: Int
-    /// The lowest version that counts on the backup node.
-    public let bound: Version
+    /// The index of the member that sends the key's changes; nil if a hand-off's source has gone.
+    public let sender: Int?
+    /// The backup nodes.
+    public let roles: [BackupRole]
+    /// The epoch since which the owner has the receipt of every write that its item shows.
+    public let ownerSince: UInt64
+
+    /// The role of the node that answers reads in place of the owner.
+    ///
+    /// One of several nodes could show a write that the one which takes over has never received.
+    public var reader: BackupRole? { roles.count == 1 && roles[0].isWhole ? roles[0] : nil }
+
+    /// Returns the role of a node.
+    public func role(of node: NodeID) -> BackupRole? { roles.first { $0.node == node } }
 }
 
 /// The arcs of a table's hand-offs, in a class so that copying a table retains one reference.
@@ -26,23 +36,35 @@ final class BackupRoutes: Sendable {
     let list: BackupList
     /// The lowest valid version of chosen keys in each arc.
     private let minVersions: [Version]
-    /// The backup of each arc, whether or not it is moving.
-    private let places: [BackupPlace?]
+    private let hasRoles: Bool
+    /// The marks of the table's pieces; nil if the pieces are its arcs.
+    private let marks: [ArcMark]?
+    /// The backup of each piece.
+    let places: [BackupPlace]
+    /// The nodes to which each member sends items, in member order.
+    let nodes: [[NodeID]]
 
     /// Returns nil if the topology chooses no keys.
     init?(_ topology: Topology) {
         guard !topology.ring.backups.isEmpty else { return nil }
-        let (layout, indices) = (topology.layout, ArcLayout.indices(of: topology.members))
-        let records = topology.records.indices(covering: layout.marks).map { topology.records[$0] }
-        let backups = topology.members.map { topology.backup(of: $0.id) }
+        let arcs = topology.layout.marks
+        let pieces = topology.backupPieces
         list = topology.ring.backups
-        minVersions = records.map(\.lowestVersion)
-        places = zip(layout.owners, records).map { owner, record in
-            guard let backup = backups[owner], let node = indices[backup.node] else { return nil }
-            return BackupPlace(owner: owner, node: node, bound: record.bound(in: backup))
+        hasRoles = topology.hasBackupRoles
+        minVersions = topology.records.indices(covering: arcs).map {
+            topology.records[$0].lowestVersion
         }
-
+        marks = pieces.count == arcs.count ? nil : pieces.map(\.mark)
+        places = pieces.map {
+            BackupPlace(
+                sender: $0.sender, roles: $0.backups.roles, ownerSince: $0.backups.ownerSince)
+        }
+        nodes = topology.backupNodes(in: pieces)
     }
+
+    /// Returns true if the target of a hand-off may serve a key only once the hand-off has ended.
+    @usableFromInline
+    func awaitsEndOfHandOff(_ key: RawSpan) -> Bool { hasRoles && list.contains(key) }
 
     /// Returns the lowest valid version of a key, given that of other keys in its arc.
     @usableFromInline
@@ -52,8 +74,13 @@ final class BackupRoutes: Sendable {
         return min(ordinary, max(lowest, floor))
     }
 
-    func place(arc: UInt32) -> BackupPlace? { places[Int(arc)] }
-
+    func place(of key: RawSpan, _ hash: KeyHash, in table: borrowing RoutingTable) -> BackupPlace {
+        guard let marks else { return places[Int(table.route(key, hash).arc)] }
+        guard let position = table.position(of: key, hash) else {
+            return places[marks.index(covering: .boundary(key.withUnsafeBytes { Array($0) }))]
+        }
+        return places[marks.index(covering: .position(position))]
+    }
 }
 
 extension RoutingTable {
@@ -65,22 +92,28 @@ extension RoutingTable {
         moving?.arcs.contains(key, hash) == true
     }
 
-    /// Returns the place where a key is backed up; nil if it is not chosen, moves or has no node.
+    /// Returns the nodes on which a key is backed up; nil if it is not chosen.
     public func backup(of key: RawSpan, _ hash: KeyHash) -> BackupPlace? {
-        guard let backups, backups.list.contains(key), !isMoving(key, hash) else {
-            return nil
-        }
-        return backups.place(arc: route(key, hash).arc)
+        guard let backups, backups.list.contains(key) else { return nil }
+        return backups.place(of: key, hash, in: self)
+    }
+
+    /// The nodes to which each member sends its chosen items, in member order.
+    public var backupNodes: [[NodeID]] { backups?.nodes ?? topology.members.map { _ in [] } }
+
+    /// The roles for which this node has to send all items.
+    public var incompleteBackupRoles: [BackupRole] {
+        (backups?.places ?? []).filter { $0.sender == ownIndex }.flatMap(\.roles)
+            .filter { $0.state != .complete }
     }
 
     /// Returns true if a node may keep a copy of a key.
     ///
     /// The backup node may not, even while the key moves: the copy would pass for a backup.
     public func allowsCopy(of key: RawSpan, _ hash: KeyHash, on holder: NodeID) -> Bool {
-        guard isChosen(key), let place = backups?.place(arc: route(key, hash).arc) else {
-            return true
-        }
-        return topology.members[place.node].id != holder
+        guard let place = backup(of: key, hash) else { return true }
+        let owner = topology.members[Int(route(key, hash).owner)].id
+        return place.role(of: holder) == nil && topology.backup(of: owner)?.node != holder
     }
 
     /// Returns the lowest version of a key that may be served; older items count as misses.

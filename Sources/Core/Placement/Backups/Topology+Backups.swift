@@ -1,16 +1,13 @@
-// Keeps the backups in step with every other change of the table:
+// The changes of a table that concern its backups. `BackupReview` follows each of them.
 //
-// 1. Each owner has one backup node, if another member may own keys.
-// 2. An arc is either moving or backed up. If it stays after all, it gets a new epoch, because its
-//    backup has missed changes.
-// 3. When an owner is removed or restarts empty, its backup node takes over its arcs.
-// 4. Whenever the ID of a backup changes, its node loses the role as an owner loses an arc.
+// When an owner is removed or restarts empty, a backup node takes over each of its arcs. Whenever
+// the ID of a backup changes, its nodes lose their roles as an owner loses an arc.
 public import Primitives
 
 /// The arcs that a backup node takes over from a lost owner.
 struct Promotion {
-    let backup: Backup
-    let arcs: [Arc]
+    let node: NodeID
+    var arcs: [Arc]
 }
 
 extension Topology {
@@ -30,26 +27,110 @@ extension Topology {
         }
         // The lower minimum version must not revive the items of a new prefix.
         let floor = records.filter { $0.minChosenVersion != nil }.map(\.minVersion).max()
-        ring.backups.add(added, floor: floor ?? .lowest)
-        guard ring != self.ring else { return nil }
+        ring.backups.add(added, floor: floor ?? .lowest, hidden: addressBounds)
+        guard ring != self.ring, mayChangeBackupList else { return nil }
+        // A hand-off leaves the chosen keys to the backups, so it needs one list throughout.
+        let handOffs = hasBackupRoles ? [] : handOffs
         return try Topology(
             epoch: epoch + 1, ring: ring, members: members, overrides: overrides,
             records: ArcRecord.compact(records, limit: Self.recordLimit), handOffs: handOffs,
             after: self)
     }
 
-    /// Returns the topology in which an owner has another backup node than in backup `id`.
+    /// False in the moment in which chosen keys change their owner.
+    public var mayChangeBackupList: Bool {
+        !hasBackupRoles || handOffs.allSatisfy { $0.phase == .copying }
+    }
+
+    /// Returns the topology that has backup roles, and takes them from the members in `leaving`.
     ///
-    /// Returns nil if the backup has changed since, or no other node could take the role.
+    /// - Parameters:
+    ///   - leaving: The members that are giving up their keys.
+    ///   - copied: Returns the ID of the latest backup that an owner has completed without roles.
+    /// - Returns: Nil if nothing would change, or if the first roles must wait for a hand-off.
+    /// - Throws: ``PlacementError/epochOutOfRange(epoch:limit:)`` if epochs are exhausted.
+    public func assigningBackupRoles(
+        avoiding leaving: [NodeID], copied: (NodeID) -> UInt64
+    ) throws(PlacementError) -> Topology? {
+        guard !ring.backups.isEmpty, hasBackupRoles ? leaving != leavingMembers : handOffs.isEmpty
+        else { return nil }
+        var next = try inNextEpoch()
+        next.leavingMembers = leaving
+        guard !hasBackupRoles else { return next }
+        next.backedUpArcs = backupPieces.map { [epoch = next.epoch] piece in
+            let isWhole = isCopied(piece, by: copied(members[piece.owner].id))
+            let roles = piece.backups.roles.map {
+                BackupRole(
+                    node: $0.node, state: isWhole ? .complete : .filling,
+                    boundEpoch: $0.boundEpoch, since: epoch)
+            }
+            return BackedUpArc(mark: piece.mark, roles: roles, ownerSince: epoch)
+        }
+        var choice = BackupChoice(next, keeping: backups)
+        choice.improve()
+        next.backups = backups.map { [epoch = next.epoch] in
+            Backup(
+                owner: $0.owner, node: choice.node(of: $0.owner) ?? $0.node, since: epoch, id: epoch
+            )
+        }
+        return next
+    }
+
+    /// Returns the topology in which all roles of backup `id` are complete, if that changes any.
     ///
     /// - Throws: ``PlacementError/epochOutOfRange(epoch:limit:)`` if epochs are exhausted.
-    public func replacingBackup(_ id: UInt64, of owner: NodeID) throws(PlacementError) -> Topology?
+    public func completingBackup(_ id: UInt64, of owner: NodeID) throws(PlacementError) -> Topology?
     {
-        var choice = BackupChoice(members, keeping: backups)
-        guard backup(of: owner)?.id == id, choice.replaceNode(of: owner) else { return nil }
+        guard hasBackupRoles, backup(of: owner)?.id == id else { return nil }
+        let arcs = changingRoles(of: owner) { role, _ in
+            guard role.state != .complete else { return role }
+            // The scan has sent every item with a version of this epoch or a later one.
+            return BackupRole(node: role.node, state: .complete, boundEpoch: id, since: role.since)
+        }
+        guard arcs != backedUpArcs else { return nil }
         var next = try inNextEpoch()
-        next.backups = next.backups(as: choice) { _ in nil }
+        next.backedUpArcs = arcs
         return next
+    }
+
+    /// Returns the topology in which an owner does without a node of backup `id`.
+    ///
+    /// Returns nil if the backup has changed since, or no other node could take the role. Without
+    /// `node`, the owner's backup node is meant.
+    ///
+    /// - Throws: ``PlacementError/epochOutOfRange(epoch:limit:)`` if epochs are exhausted.
+    public func replacingBackup(
+        _ id: UInt64, of owner: NodeID, node: NodeID? = nil
+    ) throws(PlacementError) -> Topology? {
+        guard let place = backups.firstIndex(where: { $0.owner == owner && $0.id == id }) else {
+            return nil
+        }
+        let present = backups[place].node
+        let silent = node ?? present
+        var choice = BackupChoice(self, keeping: backups)
+        guard silent != present || choice.replaceNode(of: owner) else { return nil }
+        var next = try inNextEpoch()
+        next.backups[place] = Backup(
+            owner: owner, node: choice.node(of: owner) ?? present, since: next.epoch, id: next.epoch
+        )
+        guard hasBackupRoles else { return next }
+        // A target keeps its role until its hand-off has been given up.
+        next.backedUpArcs = changingRoles(of: owner) { role, piece in
+            role.node != silent || piece.handOff?.target == silent ? role : nil
+        }
+        return silent == present || next.backedUpArcs != backedUpArcs ? next : nil
+    }
+
+    private func changingRoles(
+        of sender: NodeID, _ change: (BackupRole, BackupPiece) -> BackupRole?
+    ) -> [BackedUpArc] {
+        let index = memberIndex(of: sender)
+        let arcs = backupPieces.map { piece in
+            var arc = piece.backups
+            if piece.sender == index { arc.roles = arc.roles.compactMap { change($0, piece) } }
+            return arc
+        }
+        return BackedUpArc.compact(arcs)
     }
 
     /// Returns this topology with its backups brought up to date; call this after every change.
@@ -59,103 +140,83 @@ extension Topology {
         guard !ring.backups.isEmpty else {
             var next = self
             next.backups = []
+            next.backedUpArcs = []
+            next.leavingMembers = []
             return next
         }
-        var next = try renewingArcs(thatStayedSince: before)
-        let lasting = members.filter { before.lists($0.id, bootID: $0.bootID) }.map(\.id)
-        let kept = backups.filter { lasting.contains($0.owner) && lasting.contains($0.node) }
-        var choice = BackupChoice(members, keeping: kept)
-        choice.complete()
-        if choice.owners != before.members.filter({ $0.weight > 0 }) { choice.improve() }
-        let isWider = ring.backups.prefixes.contains { !before.ring.backups.prefixes.contains($0) }
-        let changed = next.owners(changedSince: before)
-        next.backups = next.backups(as: choice) { fresh in
-            guard !isWider, var backup = before.backup(of: fresh.owner), backup.node == fresh.node,
-                lasting.contains(backup.owner), lasting.contains(backup.node)
-            else { return nil }
-            if changed.contains(backup.owner) { backup.id = epoch }
-            return backup
-        }
-        return next
-    }
-
-    /// Returns the chosen backups, which begin in this epoch unless `continued` has an older one.
-    private func backups(as choice: BackupChoice, continued: (Backup) -> Backup?) -> [Backup] {
-        zip(choice.owners, choice.nodes).compactMap { owner, node in
-            let fresh = node.map {
-                Backup(owner: owner.id, node: choice.owners[$0].id, since: epoch, id: epoch)
-            }
-            return fresh.map { continued($0) ?? $0 }
-        }
-    }
-
-    /// Gives this epoch to the arcs of the hand-offs that were cancelled before their switch.
-    private func renewingArcs(thatStayedSince before: Topology) throws(PlacementError) -> Topology {
-        let arcs = before.handOffs.filter { cancelled in
-            cancelled.phase == .copying && !handOffs.contains { $0.id == cancelled.id }
-        }.flatMap(\.arcs)
-        guard !arcs.isEmpty else { return self }
-        let stayed = ArcSet(arcs, on: placement)
-        let marks = ArcLayout.union(records.map(\.mark), arcs.flatMap(\.marks).sorted())
-        let updated = zip(marks, records.indices(covering: marks)).map { mark, index in
-            records[index].moved(to: mark, epoch: stayed.contains(mark) ? epoch : nil)
-        }
-        return try recording(updated, handOffs: handOffs)
-    }
-
-    /// Returns the members whose backed-up keys or bounds may differ from those in `before`.
-    private func owners(changedSince before: Topology) -> Set<NodeID> {
-        guard placement == before.placement, ring.backups == before.ring.backups else {
-            return Set(members.map(\.id))
-        }
-        let moves =
-            handOffs.filter { !before.handOffs.contains($0) }
-            + before.handOffs.filter { !handOffs.contains($0) }
-        var changed = Set(moves.map(\.owner))
-        let marks = ArcLayout.union(layout.marks, before.layout.marks)
-        for (old, new) in zip(before.tenures(at: marks), tenures(at: marks)) where old != new {
-            changed.formUnion([old.owner, new.owner])
-        }
-        return changed
-    }
-
-    /// Returns the owner of each of the sorted `marks`, and the epoch since which it has been.
-    private func tenures(at marks: [ArcMark]) -> [(owner: NodeID, epoch: UInt64)] {
-        zip(layout.indices(covering: marks), records.indices(covering: marks)).map {
-            (members[layout.owners[$0]].id, records[$1].epoch)
-        }
+        guard hasBackupRoles else { return try reviewingOwnerBackups(after: before) }
+        return BackupReview(self, after: before).result
     }
 
     /// Returns the nodes that may no longer answer reads, or confirm writes, as they do now.
     func backupNodes(replacedIn after: Topology) -> [NodeID] {
-        backups.filter { after.backup(of: $0.owner) != $0 }.map(\.node)
+        let changed = backups.filter { after.backup(of: $0.owner) != $0 }
+        guard !changed.isEmpty else { return [] }
+        let nodes = backupNodes(in: backupPieces)
+        return changed.compactMap { memberIndex(of: $0.owner) }.flatMap { nodes[$0] }
+    }
+
+    // MARK: Steps that wait for backups
+
+    /// Returns true if the target and the backup nodes of a hand-off have all chosen items.
+    public func hasBackedUp(_ handOff: HandOff) -> Bool {
+        !hasBackupRoles
+            || backupPieces.allSatisfy { piece in
+                piece.handOff?.id != handOff.id
+                    || piece.backups.roles.allSatisfy { $0.state == .complete }
+            }
+    }
+
+    /// True if the beginning or the end of a crossing would keep all backups.
+    public var mayMergeBackups: Bool {
+        !hasBackupRoles
+            || Dictionary(grouping: backupPieces, by: \.owner).values.allSatisfy {
+                BackedUpArc.merging($0) != nil
+            }
+    }
+
+    /// Returns true if a member that gives up its keys has backups that another node will take.
+    public func hasBackupsToPassOn(_ id: NodeID) -> Bool {
+        guard hasBackupRoles else { return false }
+        return backupPieces.contains { piece in
+            guard piece.holders.contains(where: { $0.node == id }) else { return false }
+            return !leavingMembers.contains(id) || backup(of: members[piece.owner].id)?.node != id
+        }
     }
 
     // MARK: Promotion
 
     /// Returns the arcs that backup nodes take over if the members change to `future`.
     func promotions(among future: [Member]) -> [Promotion] {
-        backups.compactMap { backup in
-            guard let owner = memberIndex(of: backup.owner),
-                let node = future.first(where: { $0.id == backup.node }), node.weight > 0,
-                lists(node.id, bootID: node.bootID)
-            else { return nil }
-            let keepsItems = future.contains {
-                $0.id == backup.owner && $0.bootID == members[owner].bootID
-                    || isInherited(from: members[owner], by: $0)
-            }
-            return keepsItems ? nil : Promotion(backup: backup, arcs: restingArcs(of: owner))
+        guard !backups.isEmpty || hasBackupRoles else { return [] }
+        let isLost = members.map { member in !future.contains { keepsItems(of: member, as: $0) } }
+        guard isLost.contains(true) else { return [] }
+        let marks = backupMarks
+        let able = future.filter { $0.weight > 0 && lists($0.id, bootID: $0.bootID) }.map(\.id)
+        // The other owners keep their arcs even if the lost member has none to promote.
+        var promotions = backups.filter { backup in
+            able.contains(backup.node) && memberIndex(of: backup.owner).map { isLost[$0] } == true
+        }.map { Promotion(node: $0.node, arcs: []) }
+        for (index, piece) in backupPieces(at: marks).enumerated() where isLost[piece.owner] {
+            let roles = piece.holders.filter { able.contains($0.node) }
+            guard let node = (roles.first(where: \.isWhole) ?? roles.first)?.node else { continue }
+            let place = promotions.firstIndex { $0.node == node } ?? promotions.count
+            if place == promotions.count { promotions.append(Promotion(node: node, arcs: [])) }
+            promotions[place].arcs.append(ArcLayout.arc(index, of: marks))
         }
+        return promotions
     }
 
-    /// Returns the arcs of a member that no hand-off moves.
-    func restingArcs(of owner: Int) -> [Arc] {
-        let arcs = handOffs.flatMap(\.arcs)
-        let moving = ArcSet(arcs, on: placement)
-        let marks = ArcLayout.union(layout.marks, arcs.flatMap(\.marks).sorted())
-        return zip(marks.indices, layout.indices(covering: marks))
-            .filter { layout.owners[$1] == owner && !moving.contains(marks[$0]) }
-            .map { place, _ in ArcLayout.arc(place, of: marks) }
+    private func keepsItems(of member: Member, as next: Member) -> Bool {
+        next.id == member.id && next.bootID == member.bootID || isInherited(from: member, by: next)
+    }
+
+    /// Returns the next record of a piece whose new owner has at most a backup of its items.
+    func record(of piece: BackupPiece, takenOverBy owner: Member) -> ArcRecord {
+        guard let role = piece.holders.first(where: { $0.node == owner.id }),
+            let index = memberIndex(of: owner.id), keepsItems(of: members[index], as: owner)
+        else { return ArcRecord(piece.mark, startingAt: epoch + 1) }
+        return piece.record.moved(to: piece.mark).promoted(bound: role.bound, in: epoch + 1)
     }
 
     /// Returns this topology with the promoted nodes as owners, unless that takes too many
@@ -163,34 +224,11 @@ extension Topology {
     func assigning(_ promotions: [Promotion]) throws(PlacementError) -> Topology {
         guard !promotions.isEmpty else { return self }
         var plan = try OverridePlan(self, cuts: promotions.flatMap(\.arcs).flatMap(\.marks))
-        for promotion in promotions { plan.give(promotion.arcs, to: promotion.backup.node) }
+        for promotion in promotions { plan.give(promotion.arcs, to: promotion.node) }
         let overrides = plan.overrides
         guard overrides.count <= Self.overrideLimit else { return self }
         return try Topology(
             epoch: epoch, ring: ring, members: members, overrides: overrides, records: records,
             after: self)
-    }
-
-    // MARK: Protection
-
-    /// The share of all keys that each member owns, in member order.
-    public var ownedShares: [Double] {
-        var shares = members.map { _ in 0.0 }
-        for arc in layout.marks.indices { shares[layout.owners[arc]] += share(of: layout.arc(arc)) }
-        return shares
-    }
-
-    /// Returns the share of all keys that a member owns and has backed up.
-    ///
-    /// `copied` is the ID of the latest backup whose scan the member has completed.
-    public func protectedShare(ofOwner owner: Int, copied: UInt64) -> Double {
-        guard let backup = backup(of: members[owner].id), backup.since <= copied else { return 0 }
-        return restingArcs(of: owner).filter {
-            copied == backup.id || records[records.index(covering: $0.mark)].epoch < copied
-        }.reduce(0) { $0 + share(of: $1) }
-    }
-
-    private func share(of arc: Arc) -> Double {
-        placement.hasRanges ? 1 / Double(layout.marks.count) : arc.share
     }
 }

@@ -17,10 +17,13 @@ public struct Relabelling {
     ///
     /// All are nil while that step has to wait for hand-offs.
     public var restampings: [Restamping?] {
-        guard let crossing = table.crossing, table.handOffs.isEmpty,
-            crossing.grid.map({ owners(ofColumnsIn: $0) != nil }) ?? true
-        else { return table.members.map { _ in nil } }
-        return recordsByOwner.map(Restamping.init)
+        isNext ? recordsByOwner.map(Restamping.init) : table.members.map { _ in nil }
+    }
+
+    /// True if the table has a crossing whose next step waits for no hand-off.
+    var isNext: Bool {
+        guard let crossing = table.crossing, table.handOffs.isEmpty else { return false }
+        return crossing.grid.map { owners(ofColumnsIn: $0) != nil } ?? true
     }
 
     /// Returns the topology in which the planned crossing has begun.
@@ -59,6 +62,7 @@ public struct Relabelling {
 
     private func mayRelabel(asOf restamped: UInt64) -> Bool {
         table.handOffs.isEmpty && table.records.allSatisfy { $0.lastChange <= restamped }
+            && table.mayMergeBackups
     }
 
     /// Returns the current owner of every position.

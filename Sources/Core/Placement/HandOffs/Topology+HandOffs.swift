@@ -36,7 +36,7 @@ extension Topology {
     /// - Throws: ``PlacementError`` if a limit is exceeded or epochs are exhausted.
     public func switchingHandOff(_ id: UInt64) throws(PlacementError) -> Topology? {
         guard let index = handOffs.firstIndex(where: { $0.id == id }),
-            handOffs[index].phase == .copying
+            handOffs[index].phase == .copying, hasBackedUp(handOffs[index])
         else { return nil }
         var switched = handOffs
         switched[index].phase = .switched
@@ -64,22 +64,15 @@ extension Topology {
 
     /// Ends a hand-off whose target will never receive the source's last writes.
     ///
-    /// In the returned topology, the target owns the arcs but their items are invalid. Returns nil
-    /// unless hand-off `id` is in the `switched` phase.
+    /// In the returned topology, the target owns the arcs but only their chosen items are valid.
+    /// Returns nil unless hand-off `id` is in the `switched` phase.
     ///
     /// - Throws: ``PlacementError`` if a limit is exceeded or epochs are exhausted.
     public func startingEmpty(_ id: UInt64) throws(PlacementError) -> Topology? {
-        guard let lost = handOffs.first(where: { $0.id == id && $0.phase == .switched }) else {
-            return nil
-        }
-        let ends = lost.arcs.flatMap(\.marks).sorted()
-        let owner = memberIndex(of: lost.target)
-        let updated = ArcLayout.union(layout.marks, ends).map { mark in
-            let record = records[records.index(covering: mark)]
-            guard layout.owners[layout.index(covering: mark)] == owner,
-                lost.arcs.contains(where: { $0.contains(mark) })
-            else { return record.moved(to: mark) }
-            return ArcRecord(mark, startingAt: epoch + 1)
+        guard handOffs.contains(where: { $0.id == id && $0.phase == .switched }) else { return nil }
+        let updated = backupPieces.map { piece in
+            guard piece.handOff?.id == id else { return piece.record.moved(to: piece.mark) }
+            return record(of: piece, takenOverBy: members[piece.owner])
         }
         return try inNextEpoch(handOffs: handOffs.filter { $0.id != id })
             .recording(updated, handOffs: handOffs.filter { $0.id != id })

@@ -44,6 +44,8 @@ public struct ServeGate: Sendable {
         case overtaken
         /// The request was executed, but the backup node has not confirmed the key's state.
         case unconfirmed
+        /// The request repeats a write, and this node cannot tell what became of the first attempt.
+        case inDoubt
     }
 
     /// The routing table.
@@ -102,6 +104,7 @@ public struct ServeGate: Sendable {
         let isFree =
             record.isAwaited
             ? gate.pointee.table.awaitedHandOff <= gate.pointee.delivered
+                && gate.pointee.table.backups?.awaitsEndOfHandOff(key) != true
             : UInt64(record.epoch) <= gate.pointee.settled
         guard isFree else { return .unsettled }
         let lowest =
@@ -115,10 +118,10 @@ public struct ServeGate: Sendable {
     ///
     /// Returns nil unless it has that role and a serve lease.
     public func backupBound(_ key: RawSpan, _ hash: KeyHash) -> Version? {
-        guard isHeld, let place = table.backup(of: key, hash), place.node == table.ownIndex else {
-            return nil
-        }
-        return max(place.bound, table.minVersion(of: key, hash))
+        guard isHeld, let role = table.backup(of: key, hash)?.reader, let own = table.ownIndex,
+            role.node == table.topology.members[own].id
+        else { return nil }
+        return max(role.bound, table.minVersion(of: key, hash))
     }
 
     /// Returns the lowest version of a key that may be served, regardless of which node owns it.

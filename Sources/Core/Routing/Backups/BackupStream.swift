@@ -1,4 +1,4 @@
-// Sends the backup messages of one event loop's shards over its link to the backup node.
+// Sends the backup messages of one event loop's shards over its links to the backup nodes.
 //
 // A frame of kind `backup` has a hand-off's header and elements as its payload. Its identifier is
 // the prefix flush that the backup node must know. The answer is a hand-off's, too.
@@ -12,10 +12,29 @@ struct BackupStream {
     /// The state of the scan's time slice in one iteration.
     private enum Slice { case notDue, due, begun }
 
-    /// The link's peer, and the number of times that the link has been opened.
-    private struct Opening: Equatable {
+    /// What this event loop knows about one backup node.
+    private struct Peer {
         let node: NodeID
-        let count: Int
+        /// The number of times that the link had been opened when messages were last sent.
+        var opening: Int?
+        var silence: (length: Interval, checkedAt: Instant)?
+        /// True if a shard waits for a confirmation.
+        var isAwaited = false
+        /// The open link; `isReopened` is true if it is not the one of the previous iteration.
+        var link: UnsafeMutablePointer<Link>?
+        var isReopened = false
+
+        /// Returns true, once, when the node has confirmed nothing for too long.
+        mutating func isOverdue(counts: Bool, at now: Instant) -> Bool {
+            guard isAwaited && counts else {
+                silence = nil
+                return false
+            }
+            let waited = silence.map { $0.length + min(now - $0.checkedAt, longestStep) } ?? .zero
+            let isOverdue = waited >= timeout
+            silence = isOverdue ? nil : (waited, now)
+            return isOverdue
+        }
     }
 
     /// The time without a confirmation after which the owner asks for another backup node.
@@ -31,14 +50,18 @@ struct BackupStream {
     var isDue = false
     /// The longest time until ``send(_:_:_:)`` must be called; nil if only an event can cause work.
     private(set) var pause: Interval?
-    /// The opening of the link on which messages were last sent.
-    private var opening: Opening?
     var budget = HandOffBudget()
-    private var silence: (length: Interval, checkedAt: Instant)?
+    private var peers: [Peer] = []
 
-    /// Records that the backup node has confirmed a message.
-    mutating func hear() {
-        silence = nil
+    /// Takes the nodes of a new plan.
+    mutating func install(_ plan: BackupPlan) {
+        peers = plan.nodes.map { node in peers.first { $0.node == node } ?? Peer(node: node) }
+        isDue = true
+    }
+
+    /// Records that a backup node has confirmed a message.
+    mutating func hear(_ node: NodeID) {
+        for index in peers.indices where peers[index].node == node { peers[index].silence = nil }
         isDue = true
     }
 
@@ -48,12 +71,14 @@ struct BackupStream {
     {
         let now = forwarder.now
         let lease = host.lease
-        let link = plan.outgoing.flatMap { forwarder.openLink(to: $0.node) }
-        let current = link.map { Opening(node: $0.pointee.member.id, count: $0.pointee.openings) }
-        let isReopened = current != nil && current != opening
-        opening = current
+        for index in peers.indices {
+            let link = forwarder.openLink(to: peers[index].node)
+            peers[index].link = link
+            peers[index].isReopened = link != nil && link?.pointee.openings != peers[index].opening
+            peers[index].opening = link?.pointee.openings
+            peers[index].isAwaited = false
+        }
         var loops = UInt64(0)
-        var isAwaiting = false
         var isChanging = false
         var isScanning = false
         var slice: Slice = budget.isDue(at: now) ? .due : .notDue
@@ -61,22 +86,20 @@ struct BackupStream {
             host.use(number) { shard in
                 if shard.backups.source.activate(settled: lease.settled) {
                     loops |= shard.backups.source.waitingLoops
-                    silence = nil
+                    for index in peers.indices { peers[index].silence = nil }
                 }
-                if isReopened { shard.backups.source.restart() }
-                // Another loop may have given the shard a plan for a node that this link misses.
-                let isCurrent = shard.backups.source.id == plan.outgoing?.id
-                if let link, isCurrent { write(from: &shard, to: link, &slice, host, &forwarder) }
+                for index in peers.indices
+                where send(from: &shard, to: index, &slice, host, &forwarder) {
+                    isScanning = true
+                }
                 if shard.backups.isSweeping, hasTime(&slice, host) {
                     shard.stepBackupSweep(at: now)
                 }
-                isAwaiting = isAwaiting || shard.backups.source.awaitsConfirmation
                 isChanging = isChanging || shard.backups.source.isChanging
-                isScanning =
-                    isScanning || shard.backups.isSweeping
-                    || link != nil && shard.backups.source.canScan
+                isScanning = isScanning || shard.backups.isSweeping
             }
         }
+        let isAwaiting = peers.contains { $0.isAwaited }
         var scanPause = Interval.milliseconds(1)
         if slice == .begun, case let end = host.now {
             let isUsedUp = !budget.hasTime(at: end)
@@ -88,13 +111,39 @@ struct BackupStream {
             if isScanning { scanPause } else if isAwaiting || isChanging { .milliseconds(3) } else {
                 nil
             }
-        if isOverdue(isAwaiting: isAwaiting && !isChanging && now < lease.end, at: now),
-            let id = plan.outgoing?.id
-        {
-            host.notify(.backup(BackupReport(id: id, .stuck)))
-            if let link { forwarder.effects.append(.hangUp(link: link.pointee.number)) }
+        for index in peers.indices
+        where peers[index].isOverdue(counts: !isChanging && now < lease.end, at: now) {
+            giveUp(peers[index], plan, host, &forwarder)
         }
         return loops
+    }
+
+    /// Asks for a table in which no reply waits for a silent node.
+    private func giveUp(
+        _ peer: Peer, _ plan: BackupPlan, _ host: any RouterHost, _ forwarder: inout Forwarder
+    ) {
+        guard let backup = plan.outgoing else { return }
+        host.notify(.backup(BackupReport(id: backup.id, .stuck, node: peer.node)))
+        for handOff in plan.table.topology.handOffs
+        where handOff.owner == backup.owner && handOff.target == peer.node {
+            host.notify(.handOff(.report(HandOffReport(id: handOff.id, news: .failed))))
+        }
+        if let link = peer.link { forwarder.effects.append(.hangUp(link: link.pointee.number)) }
+    }
+
+    /// Sends a shard's messages to one peer, and returns true if its scan could continue.
+    private mutating func send(
+        from shard: inout ShardInstance, to index: Int, _ slice: inout Slice,
+        _ host: any RouterHost, _ forwarder: inout Forwarder
+    ) -> Bool {
+        let peer = peers[index]
+        if peer.isReopened { shard.backups.source.restart(to: peer.node) }
+        var work = shard.backups.source.work(for: peer.node, at: forwarder.now)
+        if let link = peer.link, work.maySend, work.hasUnsentChanges || work.canScan {
+            write(from: &shard, &work, to: link, &slice, host, &forwarder)
+        }
+        if work.awaitsConfirmation { peers[index].isAwaited = true }
+        return peer.link != nil && work.canScan
     }
 
     /// Returns true while the scan's time slice lasts, and begins the slice if it is due.
@@ -110,28 +159,29 @@ struct BackupStream {
     }
 
     private mutating func write(
-        from shard: inout ShardInstance, to link: UnsafeMutablePointer<Link>, _ slice: inout Slice,
+        from shard: inout ShardInstance, _ work: inout BackupSource.Work,
+        to link: UnsafeMutablePointer<Link>, _ slice: inout Slice,
         _ host: any RouterHost, _ forwarder: inout Forwarder
     ) {
-        guard shard.backups.source.maySend(at: forwarder.now), let open = link.pointee.state.open
-        else { return }
+        guard let open = link.pointee.state.open else { return }
+        let node = link.pointee.member.id
         let output = link.pointee.output
         let frame = PeerFrame(
             .backup, identifier: shard.requiredFlush, epoch: forwarder.epoch,
             deadline: open.pointee.clockDistance.reading(at: forwarder.now))
-        while output.unsent < Self.backlogBytes {
+        while work.maySend, output.unsent < Self.backlogBytes {
             let mayScan =
-                shard.backups.source.canScan && !shard.store.isReopening
+                work.canScan && !shard.store.isReopening
                 && output.unsent < Self.scanBacklogBytes && hasTime(&slice, host)
-            guard mayScan || shard.backups.source.hasUnsentChanges else { return }
+            guard mayScan || work.hasUnsentChanges else { return }
             let start = output.bytes.count
             frame.encode(into: &output.bytes)
-            guard
-                shard.composeBackup(
-                    of: host.count, mayScan: mayScan, at: forwarder.now, into: &output.bytes)
-            else {
+            let isComposed = shard.composeBackup(
+                for: node, of: host.count, mayScan: mayScan, at: forwarder.now, into: &output.bytes)
+            work = shard.backups.source.work(for: node, at: forwarder.now)
+            guard isComposed else {
                 output.bytes.truncate(to: start)
-                guard mayScan, !shard.backups.source.awaitsFlash else { return }
+                guard mayScan, !work.awaitsFlash else { return }
                 continue
             }
             let count = output.bytes.count - start - PeerFrame.headerBytes
@@ -139,17 +189,5 @@ struct BackupStream {
             if mayScan { budget.charge(messageBytes: count) }
             forwarder.links.activate(link)
         }
-    }
-
-    /// Returns true, once, when the backup node has confirmed nothing for too long.
-    private mutating func isOverdue(isAwaiting: Bool, at now: Instant) -> Bool {
-        guard isAwaiting else {
-            silence = nil
-            return false
-        }
-        let waited = silence.map { $0.length + min(now - $0.checkedAt, Self.longestStep) } ?? .zero
-        let isOverdue = waited >= Self.timeout
-        silence = isOverdue ? nil : (waited, now)
-        return isOverdue
     }
 }

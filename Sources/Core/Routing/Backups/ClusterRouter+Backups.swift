@@ -13,6 +13,11 @@ extension ClusterRouter {
     /// True while the node sends or keeps backups, or is giving them up.
     public var hasBackups: Bool { backups.plan != nil }
 
+    /// True if a backup node may lack a change, so that a restart now would count as a crash.
+    public var hasUnconfirmedChanges: Bool {
+        !host.allSatisfy { !$0.backups.source.hasUnconfirmedChanges }
+    }
+
     /// Does the periodic work for backups; call this on every tick.
     public mutating func tendBackups() {
         backups.tend(host, &forwarder)

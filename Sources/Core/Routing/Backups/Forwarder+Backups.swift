@@ -2,7 +2,7 @@
 //
 // 1. A command that no node has executed waits for an owner for up to 5 s, and then gets an error.
 // 2. A read goes to the backup node while the owner is lost, silent or without a lease.
-// 3. A read that got no reply is repeated. A write is not, and its outcome stays unknown.
+// 3. A request that got no reply is repeated; `Forwarder+Repeats` has the rules for writes.
 // 4. A deletion has no early answer anyway, so it keeps its owed delete (`LoopOutages`).
 import MemcacheProtocol
 import Placement
@@ -11,7 +11,7 @@ import Primitives
 extension PendingRequest {
     /// True if the request waits for an owner, and gets neither a soft answer nor an owed delete.
     func waitsForOwner(_ outages: borrowing OutageState) -> Bool {
-        isChosen && !(outages.isEnabled && (verb == .delete || verb == .metaDelete))
+        isChosen && !(outages.isEnabled && !isRepeat && (verb == .delete || verb == .metaDelete))
     }
 }
 
@@ -41,11 +41,14 @@ extension Forwarder {
         return true
     }
 
-    /// Returns the place where the key of a single-key request is backed up.
-    func backup(ofKeyIn text: [UInt8]) -> BackupPlace? {
-        parser.key(of: text).flatMap {
-            table?.backup(of: $0.span.bytes, KeyHash(of: $0.span.bytes))
-        }
+    /// Returns the owner of a single-key request's key, and the member that answers in its place.
+    func backup(ofKeyIn text: [UInt8]) -> (owner: Int, node: Int)? {
+        guard let table, let key = parser.key(of: text),
+            let place = table.backup(of: key.span.bytes, KeyHash(of: key.span.bytes)),
+            let owner = place.sender,
+            let node = place.reader.flatMap({ table.topology.memberIndex(of: $0.node) })
+        else { return nil }
+        return (owner, node)
     }
 
     /// Parks a read that was refused or not answered, or returns false if it must fail.
@@ -62,8 +65,8 @@ extension Forwarder {
 
     /// Repeats a read that has missed at the backup node, or returns false if that miss counts.
     ///
-    /// An owner that has just been admitted again refuses reads for a moment, and its new backup is
-    /// still empty. So an owner that is responding gets 400 ms to serve.
+    /// The backup node may have evicted the item or, in a table without roles, not have it yet.
+    /// So an owner that is responding gets 400 ms to serve.
     @inline(never)
     mutating func repeatMiss(
         _ read: PendingRequest, _ frame: PeerFrame, _ payload: UnsafeRawBufferPointer, _ link: Int
@@ -81,12 +84,12 @@ extension Forwarder {
 
     /// Handles a request on a chosen key that was sent and will get no reply.
     mutating func lose(chosen request: PendingRequest, on link: UnsafeMutablePointer<Link>) {
-        let line = request.line >= 0 ? link.pointee.lines.take(request.line).line : nil
-        if let line, !request.failure.isOfChange,
-            repeatRead(request, line, failedOn: link.pointee.number)
-        {
-            return
-        }
-        fail(request, isKnown: false)
+        guard request.line >= 0 else { return fail(request, isKnown: false) }
+        let (text, sending) = link.pointee.lines.take(request.line)
+        let isRepeated =
+            request.failure.isOfChange
+            ? repeatWrite(request, text, sending, failedOn: link.pointee.number)
+            : repeatRead(request, text, failedOn: link.pointee.number)
+        if !isRepeated { fail(request, isKnown: false) }
     }
 }

@@ -4,8 +4,9 @@
 //     backup node  stores it ─▶ confirms
 //     owner        the shard's loop hears that ─▶ the connection's loop releases the reply
 //
-// `BackupSource` has the rules of the stream, `Topology+Backups` those of the table, and
+// `BackupSource` has the rules of the stream, `BackupReview` those of the table, and
 // `Forwarder+Backups` those of the nodes that forward commands.
+import Coherence
 import DataPlane
 import Placement
 import Primitives
@@ -15,7 +16,6 @@ import Storage
 struct LoopBackups {
     /// The share of a backup node's memory that it evicts before it asks for read items again.
     private static let refreshTurnover = 1.0 / 16
-    private static let reportInterval = Interval.seconds(1)
     /// The longest time after its first table for which a process withholds keys that it may load.
     private static let loadingTime = Interval.seconds(5)
 
@@ -30,8 +30,11 @@ struct LoopBackups {
     private var loopsToWake: UInt64 = 0
     /// The first shard's turnover when the owners were last asked for their read items.
     private var turnover = 0.0
-    /// The backup that was last reported as complete, and the time at which that is repeated.
-    private var reported: (id: UInt64, until: Instant)?
+    private var reporter = BackupReporter()
+    /// The first attempt of the write in the request that begins next, with that request's header.
+    var notedRepeat: (frame: PeerFrame, write: RepeatedWrite)?
+    /// The first attempt of the write in the request that is being executed.
+    var servedRepeat: RepeatedWrite?
     /// The number of reads that this loop has taken as a backup node.
     var readCount: UInt64 = 0
     /// The time until which chosen keys wait, because the previous process's items are loading.
@@ -53,7 +56,7 @@ struct LoopBackups {
             loadingUntil = host.now + Self.loadingTime
         }
         plan = next
-        stream.isDue = true
+        stream.install(next)
     }
 
     private static func isLoading(_ host: any RouterHost) -> Bool {
@@ -94,18 +97,25 @@ struct LoopBackups {
     // MARK: Messages
 
     /// Handles the backup node's answer, and returns false if it is malformed.
-    mutating func handleAnswer(_ payload: RawSpan, _ host: any RouterHost, at now: Instant) -> Bool
-    {
+    mutating func handleAnswer(
+        _ payload: RawSpan, from node: NodeID, _ host: any RouterHost, at now: Instant
+    ) -> Bool {
         guard let answer = HandOffHeader(payload), answer.stream < host.count else { return false }
         stream.budget.hear(answer, in: payload)
+        let missing = payload.withUnsafeBytes { Array($0.dropFirst(answer.count + 1)) }
         let waiting: UInt64? = host.use(answer.stream) { shard in
-            guard shard.backups.source.handleReply(answer, at: now) else { return nil }
+            guard shard.backups.source.handleReply(answer, missing: missing, from: node, at: now)
+            else { return nil }
             defer { shard.backups.source.waitingLoops = 0 }
             return shard.backups.source.waitingLoops
         }
         if let waiting {
             loopsToWake |= waiting
-            stream.hear()
+            stream.hear(node)
+            // A hand-off may be waiting for the end of the scan.
+            if let plan, !plan.incompleteNodes.isEmpty, plan.table.topology.hasBackupRoles {
+                reporter.report(plan, host, at: now)
+            }
         }
         return true
     }
@@ -116,29 +126,40 @@ struct LoopBackups {
         at now: Instant, answer output: inout ByteWriter
     ) throws(PeerFrameError) {
         guard payload.byteCount > 0 else {
-            guard plan?.outgoing?.node == node else { return }
-            host.forEach { $0.backups.source.refresh() }
+            host.forEach { $0.backups.source.refresh(node) }
             loopsToWake = .max >> UInt64(64 - host.loops)
             return
         }
-        guard let header = HandOffHeader(payload), header.kind == .elements else {
+        guard let header = HandOffHeader(payload), header.kind == .elements || header.kind == .count
+        else {
             throw .unreadable
         }
         var reader = HandOffReader(header, written: frame.deadline)
+        var missing: [UInt8] = []
         var isStored =
-            payload.byteCount > header.count || host.use(0) { $0.acceptsBackup(header, from: node) }
+            header.kind == .elements && payload.byteCount > header.count
+            || host.use(0) { $0.acceptsBackup(header, from: node) }
         while isStored, case let place = reader.next(in: payload), place != .end {
             guard case .key(let hash) = place else { throw .unreadable }
             let element = reader
+            guard header.kind == .elements else {
+                let prefix = host.use(hash) {
+                    $0.countBackup(element, in: payload, epoch: frame.epoch, at: now)
+                }
+                if let prefix { missing.append(prefix) }
+                continue
+            }
             isStored = host.use(hash) {
                 $0.applyBackup(
-                    element, in: payload, from: node, requiredFlush: frame.identifier, at: now)
+                    element, in: payload, from: node, requiredFlush: frame.identifier, at: now,
+                    missing: &missing)
             }
         }
         var answer = header.answer(isStored ? .applied : .notReady)
         answer.knownFlush = nil
         stream.budget.append(
-            answer, as: .backup, epoch: frame.epoch, served: host.servedRequests, to: &output)
+            answer, as: .backup, epoch: frame.epoch, served: host.servedRequests, missing: missing,
+            to: &output)
     }
 
     // MARK: Housekeeping
@@ -151,8 +172,12 @@ struct LoopBackups {
         }
         // Some changes have no reply that waits for them.
         stream.isDue = true
+        let now = forwarder.now
+        let shards = (host.count + host.loops - 1) / host.loops
+        host.forEach(of: host.loop, among: host.loops) { $0.tendBackups(of: shards, at: now) }
+        forwarder.outages.repeats.expire(at: now)
         if host.loop == 0 {
-            report(plan, host, at: forwarder.now)
+            reporter.report(plan, host, at: forwarder.now)
             askForReadItems(plan, host, &forwarder)
         }
         if plan.table.topology.ring.backups.isEmpty, awaited.isEmpty,
@@ -162,14 +187,6 @@ struct LoopBackups {
             stream = BackupStream()
             awaited = AwaitedChanges()
         }
-    }
-
-    private mutating func report(_ plan: BackupPlan, _ host: any RouterHost, at now: Instant) {
-        guard let id = plan.outgoing?.id else { return }
-        if let reported, reported.id == id, now < reported.until { return }
-        guard host.allSatisfy({ $0.backups.source.completedID == id }) else { return }
-        reported = (id, now + Self.reportInterval)
-        host.notify(.backup(BackupReport(id: id, .complete)))
     }
 
     /// Sends each owner an empty message while this node evicts.

@@ -43,6 +43,7 @@ extension ClusterRouter {
         }
         var needs = ReplyNeeds()
         if let gap = reply.gap.take() { needs.gaps = [gap] }
+        if use == .read { shard.confirmIfInDoubt(key, hash) }
         if use != .miss, let change = shard.awaitedChange(of: hash) { needs.changes = [change] }
         if use == .write, shard.isFallingBehind(key, hash) {
             // The hand-off sends the whole item again, however little the command has changed.
@@ -83,6 +84,9 @@ extension ClusterRouter {
         reply: inout ReplyBuffer
     ) -> Execution {
         let awaitsFill = result.fill == .lost && command.waitsForFill && !reply.hasGap
+        if let id = receiptID(of: command, connection) {
+            keepReceipt(id, command.key.bytes, command.hash, from: start, of: reply, in: &shard)
+        }
         let needs = conclude(
             KeyUse(command, result), of: command.key.bytes, command.hash, for: &connection,
             in: &shard, reply: &reply)

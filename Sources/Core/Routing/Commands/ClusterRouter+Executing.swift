@@ -60,7 +60,8 @@ extension ClusterRouter {
         guard isCareful else { return place }
         // A miss would be wrong if the item is yet to be loaded.
         if case .here = place, backups.loadingUntil != nil, isChosen(key) { return .unsettled }
-        guard case .moved = place, isRead, backups.isAskedAsBackup else { return place }
+        guard case .moved = place, isRead, backups.isAskedAsBackup, backups.loadingUntil == nil
+        else { return place }
         return Self.placeAsBackupNode(gate, key, hash)
     }
 
@@ -109,11 +110,14 @@ extension ClusterRouter {
         connection.isPeer ? served?.addressBound ?? 0 : ownBound
     }
 
-    /// Like ``addressBound(of:)``, but 0 for a chosen key, which is never hidden.
+    /// Like ``addressBound(of:)``, but only outages from before its backup hide a chosen key.
     public func addressBound(of connection: RoutedConnection, _ key: UnsafeRawBufferPointer)
         -> UInt64
     {
-        isChosen(key) ? 0 : addressBound(of: connection)
+        let bound = addressBound(of: connection)
+        guard bound > 0, let plan = backups.plan else { return bound }
+        let address = connection.isPeer ? served?.sender ?? forwarder.id : forwarder.id
+        return plan.table.topology.ring.backups.addressBound(of: key.bytes, at: address) ?? bound
     }
 
     /// Executes a command on a key that this node serves, unless the command must wait.
@@ -150,6 +154,12 @@ extension ClusterRouter {
         _ command: KeyedCommand, of connection: inout RoutedConnection, notBefore: Version,
         in shard: inout ShardInstance, reply: inout ReplyBuffer
     ) -> Execution? {
+        if connection.isPeer, let write = backups.servedRepeat,
+            let execution = answer(
+                repeated: write, command, of: &connection, in: &shard, reply: &reply)
+        {
+            return execution
+        }
         if hasDeferred, isBehindDeferred(command.hash, connection) {
             // The earlier invalidation may already have finished on another event loop. Queuing is
             // still safe, because a new invalidation completes at once if no node holds a copy.
@@ -158,12 +168,17 @@ extension ClusterRouter {
         if values.isForced {
             shard.store.demote(command.key.bytes, hash: command.hash, at: now.instant)
         }
-        let isChosen = isChosen(command.key)
-        guard isChosen || shard.backups.source.covers(command.key.bytes, command.hash) else {
+        guard isChosen(command.key) || shard.backups.source.covers(command.key.bytes, command.hash)
+        else {
             return nil
         }
         if shard.backups.source.isFull && !command.isAnsweredByCopy { return .refused }
-        let bound = isChosen ? 0 : addressBound(of: connection)
+        // The sender may repeat a write after its deadline, and another loop may have run that.
+        if connection.isPeer, let served, !served.isUnordered, host.now > served.deadline {
+            self.served?.refusal = .expired
+            return .skipped
+        }
+        let bound = addressBound(of: connection, command.key)
         let moment = Moment(now, notBefore: notBefore, writtenSince: bound)
         return run(
             command, of: &connection, at: moment, isBackedUp: true, in: &shard, reply: &reply)
@@ -308,7 +323,7 @@ extension ClusterRouter {
         let bound = addressBound(of: connection, command.key)
         return deferred.enqueue(
             command.text, key: command.key.bytes, command.hash, until: deadline,
-            writtenSince: bound, in: &shard)
+            writtenSince: bound, receipt: receiptID(of: command, connection), in: &shard)
     }
 
     /// Reserves a reply slot for a deferred command, or rejects the command if it was not queued.

@@ -120,16 +120,17 @@ struct DeferredCommands: ~Copyable {
     ///   waiting.
     mutating func enqueue(
         _ text: [UInt8], key: RawSpan, _ hash: KeyHash, until deadline: Instant,
-        writtenSince: UInt64 = 0, in shard: inout ShardInstance
+        writtenSince: UInt64 = 0, receipt: UInt64? = nil, in shard: inout ShardInstance
     ) -> Execution {
         guard replies.count < WaitReason.copies.limit.count else { return .refused }
         // Read the clock again, so that a slow event loop iteration does not shorten the time that
         // holders have to acknowledge.
         let ticket = DeferredResult.ticket(nextNumber, of: host.loop)
         let now = host.now
-        let command = QueuedCommand(
+        var command = QueuedCommand(
             ticket: ticket, bytes: text, key: key.withUnsafeBytes { Array($0) },
             deadline: deadline, writtenSince: writtenSince)
+        command.receipt = receipt
         guard shard.rounds.enqueue(command, hash, at: now, effects: &effects) else {
             return .refused
         }

@@ -47,6 +47,9 @@ extension ClusterRouter {
             let moment = Moment(turn, notBefore: bound, writtenSince: command.writtenSince)
             result.isRetrieval =
                 host.run(command, in: &shard, at: moment, reply: &output).isRetrieval
+            if let id = command.receipt {
+                keepReceipt(id, command.key.span.bytes, hash, from: 0, of: output, in: &shard)
+            }
             // A throttled reply must still reach another node before its request times out.
             let mayThrottle =
                 turn.instant + (WaitReason.throttle.timeout ?? .zero) <= command.deadline

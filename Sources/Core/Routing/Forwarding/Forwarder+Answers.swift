@@ -104,7 +104,7 @@ extension Forwarder {
         // A miss would tell the client that a chosen key has no item.
         let isMiss = request.failure.isMiss && !request.isPart
         let failure = request.isChosen && isMiss ? .error : request.failure
-        let text = failure.reply(isKnown: isKnown, repeating: echo)
+        let text = failure.reply(isKnown: isKnown && !request.isRepeat, repeating: echo)
         for slot in request.slot..<request.slot + Int(request.readCount) {
             text.withUnsafeBytes { queue.pointee.complete(slot, with: $0) }
         }
@@ -159,7 +159,9 @@ extension Forwarder {
         let isPassing = reason == .moved || reason == .unsettled
         if request.waitsForOwner(outages) {
             let text = Array(payload.dropFirst())
-            guard reason != .overtaken, parser.hash(ofKeyIn: text) == request.hash else {
+            guard reason != .overtaken, reason != .inDoubt,
+                parser.hash(ofKeyIn: text) == request.hash
+            else {
                 return false
             }
 

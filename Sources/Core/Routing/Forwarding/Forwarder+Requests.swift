@@ -152,7 +152,11 @@ extension Forwarder {
         over link: UnsafeMutablePointer<Link>, _ open: UnsafeMutablePointer<OpenLink>
     ) {
         var request = request
-        if (request.failure.mayBeSoft || request.isChosen) && request.line == PendingRequest.noLine
+        var latest = request.deadline - PendingRequest.turnMargin
+        if request.isChosen, request.failure.isOfChange, request.waitsForOwner(outages) {
+            latest = prepare(chosenWrite: &request, text, over: link, open)
+        } else if (request.failure.mayBeSoft || request.isChosen)
+            && request.line == PendingRequest.noLine
         {
             let deadline = outages.steadyTime + (request.deadline - now)
             request.line = link.pointee.lines.add(
@@ -160,7 +164,7 @@ extension Forwarder {
         }
         links.activate(link)
         let isLarge = text.count >= SendBuffer.largeBytes
-        send(request, text, isLarge: isLarge, over: open, &link.pointee.output.bytes)
+        send(request, text, isLarge: isLarge, by: latest, over: open, &link.pointee.output.bytes)
         if isLarge { link.pointee.output.append(large: text) }
     }
 
@@ -168,10 +172,10 @@ extension Forwarder {
     @inline(__always)
     private mutating func send(
         _ request: PendingRequest, _ text: UnsafeRawBufferPointer, isLarge: Bool,
+        by latest: Instant,
         over link: UnsafeMutablePointer<OpenLink>, _ output: inout ByteWriter
     ) {
         if request.attempts > 0 { sentCounts.again += 1 } else { sentCounts.first += 1 }
-        let latest = request.deadline - PendingRequest.turnMargin
         let start = output.count
         let identifier = link.pointee.add(request)
         let header = PeerFrame(

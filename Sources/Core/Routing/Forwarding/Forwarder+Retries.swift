@@ -2,7 +2,7 @@
 //
 // A refusal includes the request's text, so the forwarding node need not keep it. Retries cover two
 // cases: the forwarding node's table is out of date, or the new owner must wait until the previous
-// owner has stopped serving. A request that got no reply is never resent.
+// owner has stopped serving. A request that got no reply is resent only if its key is chosen.
 //
 // Commands on the same connection and key stay in order. A write is resent only when none of them
 // is in flight, and later commands are resent only after the write is answered. If the owner has
@@ -18,7 +18,7 @@ extension Forwarder {
     /// soft answer waits. `isWhole` is false if `text` lacks the write's value.
     mutating func keepForRetry(
         _ request: PendingRequest, _ text: [UInt8], epoch: UInt64, failedOn link: Int? = nil,
-        isWhole: Bool = true
+        isWhole: Bool = true, notBefore: Instant = .distantPast
     ) -> Bool {
         // Refuse the retry if there is no routing table, because it would never be sent.
         guard table != nil, replies.client(of: request.connection) != nil else { return false }
@@ -30,7 +30,7 @@ extension Forwarder {
         // nodes' routing tables may differ for a while.
         let isFirst = epoch > 0 && request.attempts == 1
         var retry = ParkedCommand(request, text, for: .owner)
-        retry.due = isFirst ? now : request.nextSending(at: now)
+        retry.due = max(notBefore, isFirst ? now : request.nextSending(at: now))
         retry.epoch = epoch
         let failed = link.flatMap { links[$0] }
         if let failed { links.activate(failed) }

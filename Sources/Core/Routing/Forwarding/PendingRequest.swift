@@ -56,6 +56,8 @@ struct PendingRequest: Sendable {
     var isChosen: Bool
     /// True if the request goes to the key's backup node.
     var isToBackup = false
+    /// True for a write of which an earlier attempt may have been executed.
+    var isRepeat = false
 
     /// The value of ``part`` for a request whose reply is not merged.
     static let noPart: Int32 = -1

@@ -11,7 +11,7 @@ public enum PeerVersions {
     public static let oldest: UInt16 = 18
     /// The release that introduced ``oldest``, and that still serves with the ones before it.
     public static let oldestRelease = "0.3.0"
-    /// The version with backups that last while keys move, and with IDs for forwarded writes.
+    /// The version with backup roles in the table, counts of backups, and receipts of writes.
     public static let lastingBackups: UInt16 = 19
     /// The newest version that this release supports; each new message gets a named number here.
     public static let latest = lastingBackups

@@ -25,6 +25,8 @@ public struct ServedRequest: Sendable {
     public let isOverdue: Bool
     /// The epoch before which the sender's address hides values.
     @usableFromInline var addressBound: UInt64 = 0
+    /// The node that has sent the request.
+    var sender = NodeID(0)
     /// The reason for refusing the request, if any.
     var refusal: ServeGate.Refusal?
     /// True if the request waits for an invalidation and is answered afterwards.

@@ -78,12 +78,16 @@ struct HandOffBudget {
     /// Appends the answer to a message, followed by one byte with this loop's recent requests.
     mutating func append(
         _ answer: HandOffHeader, as kind: PeerFrame.Kind, identifier: UInt64 = 0, epoch: UInt64,
-        served: UInt64?, to output: inout ByteWriter
+        served: UInt64?, missing: [UInt8] = [], to output: inout ByteWriter
     ) {
-        PeerFrame(kind, payloadCount: answer.count + 1, identifier: identifier, epoch: epoch)
-            .encode(into: &output)
+        PeerFrame(
+            kind, payloadCount: answer.count + 1 + missing.count, identifier: identifier,
+            epoch: epoch
+        )
+        .encode(into: &output)
         answer.encode(into: &output)
         output.append(UInt8(Self.newRequests(served, since: &reported)))
+        if !missing.isEmpty { output.append(missing.span.bytes) }
     }
 
     /// Records the requests that an answer reports; a release that reports none counts as busy.

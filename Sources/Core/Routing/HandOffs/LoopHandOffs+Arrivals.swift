@@ -68,7 +68,7 @@ extension LoopHandOffs {
         case .changes:
             progress.use { $0.mergeChanges(header, bytes) }
             return .notReady
-        case .ready, .notReady, .applied, .refused, .askChanges: return nil
+        case .ready, .notReady, .applied, .refused, .askChanges, .count: return nil
         }
     }
 

@@ -7,13 +7,17 @@
 //     waiting for an owner ───────────────────────────────────▶ never sent, and a delete is owed
 //     sent to a stalled owner ────────────────────────────────▶ a delete is sent right behind it
 //
-// A chosen key is never deleted for this reason: it keeps its old value, or gets the late one. A
+// A chosen key is never deleted for this reason: it keeps its old value, and a write that is
+// in flight has a short deadline instead. A
 // `cas` cannot replace a newer value, so it runs as usual.
 //
 // Many clients close right after a write without waiting for the reply, so a hang-up alone proves
 // nothing. It counts only after a wait in which a client may have timed out.
 public import MemcacheProtocol
 public import Primitives
+
+/// The writes of a connection that must not be sent any more.
+enum Abandonment { case none, chosen, all }
 
 /// Detects that an event loop has stalled for so long that its clients may have timed out.
 public struct StallWatch: Sendable {
@@ -114,8 +118,11 @@ extension LoopOutages {
         if hasGivenUp || isInOutage {
             forwarder.waits.parked.giveUpWrites(of: connection, at: now)
         }
+        if forwarder.hasChosenWrite(of: connection, since: outageStart) {
+            queue.pointee.abandoned = .chosen
+        }
         guard hasGivenUp else { return false }
-        queue.pointee.hasGivenUp = true
+        queue.pointee.abandoned = .all
         for value in sent {
             guard let key = forwarder.parser.replacedKey(of: value.line) else { continue }
             deletes.oweAndSend(key, since: value.end, &forwarder)
@@ -125,6 +132,20 @@ extension LoopOutages {
 }
 
 extension Forwarder {
+    /// Returns true if a connection's write of a chosen key has been on its way since `time`.
+    fileprivate func hasChosenWrite(of connection: ConnectionNumber, since time: Instant) -> Bool {
+        guard outages.hasBackups else { return false }
+        func isWaiting(_ request: PendingRequest) -> Bool {
+            request.connection == connection && request.isChosen && request.failure.isOfChange
+                && request.beganAt <= time
+        }
+        var isFound = waits.parked[.owner].contains { isWaiting($0.request) }
+        for case let link? in links.places {
+            link.pointee.state.open?.pointee.forEach { isFound = isFound || isWaiting($0) }
+        }
+        return isFound
+    }
+
     /// Returns the command lines of a connection's values that are in flight or about to be sent.
     ///
     /// `end` is the latest time at which a value can be stored.

@@ -88,6 +88,12 @@ struct LoopOutages {
         }
         let queue = forwarder.replies.connections.find(request.connection)
         let hasGivenUp = queue?.pointee.hasGivenUp == true
+        if request.isChosen, request.verb.hasDataBlock || request.isRepeat,
+            queue?.pointee.abandoned != Abandonment.none
+        {
+            forwarder.fail(request, isKnown: true)
+            return true
+        }
         // A reply that has begun cannot become an early answer.
         let isLate =
             retry.isGivenUp ? queue?.pointee.hasBegun(request.slot) == true : retry.isOverdue

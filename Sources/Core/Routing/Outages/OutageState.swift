@@ -9,6 +9,9 @@ struct OutageState {
     private(set) var isEnabled = false
     /// True if the cluster backs up some keys.
     private(set) var hasBackups = false
+    /// True if the owners keep receipts of the writes of chosen keys.
+    private(set) var mayRepeatWrites = false
+    var repeats = RepeatedWrites()
     /// True if silent links must be noticed before their requests time out.
     private(set) var isWatchful = false
     /// The owed deletes that have ended since `LoopOutages` last looked.
@@ -46,6 +49,7 @@ struct OutageState {
     mutating func install(_ table: RoutingTable) {
         isEnabled = table.topology.ring.answersSoftly
         hasBackups = !table.topology.ring.backups.isEmpty
+        mayRepeatWrites = table.topology.hasBackupRoles
         isWatchful = isEnabled || hasBackups
     }
 

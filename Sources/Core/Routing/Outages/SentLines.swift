@@ -1,7 +1,8 @@
 // Keeps the command lines of the writes in flight, in case their owner or client is lost.
+internal import Coherence
 internal import Primitives
 
-/// The command lines of one link's writes in flight, without their values.
+/// The command lines of one link's writes in flight, and the values of those that may be repeated.
 ///
 /// Entries are reused, so recording a line does not allocate once the link has warmed up. The
 /// link's limit on requests in flight bounds their number.
@@ -12,21 +13,38 @@ struct SentLines {
         let epoch: UInt64
         /// The write's deadline, in ``OutageState/steadyTime``.
         let steadyDeadline: Instant
+        /// For a write that may be repeated, its first attempt and the deadline of this one.
+        var attempt: (first: RepeatedWrite, end: Instant)?
     }
+
+    /// The most bytes of writes that may be repeated, which is as many as can wait for an owner.
+    static let byteLimit = 4 << 20
+    /// The size above which an entry's memory is not reused.
+    private static let reusedBytes = 4 << 10
 
     private var lines: [[UInt8]] = []
     private var sendings: [Sending] = []
     private var free: [Int16] = []
+    private var bytes = 0
 
-    /// Records the first line of `text`, and returns the number of its entry.
+    /// Records a request, and returns the number of its entry.
     mutating func add(_ text: UnsafeRawBufferPointer, _ sending: Sending) -> Int16 {
+        var sending = sending
+        if sending.attempt != nil {
+            if bytes + text.count > Self.byteLimit {
+                sending.attempt = nil
+            } else {
+                bytes += text.count
+            }
+        }
+        let kept = sending.attempt == nil ? text.firstLine : text
         guard let number = free.popLast() else {
-            lines.append(Array(text.firstLine))
+            lines.append(Array(kept))
             sendings.append(sending)
             return Int16(lines.count - 1)
         }
         lines[Int(number)].removeAll(keepingCapacity: true)
-        lines[Int(number)].append(contentsOf: text.firstLine)
+        lines[Int(number)].append(contentsOf: kept)
         sendings[Int(number)] = sending
         return number
     }
@@ -35,11 +53,16 @@ struct SentLines {
     subscript(number: Int16) -> [UInt8] { lines[Int(number)] }
 
     /// Frees an entry.
-    mutating func release(_ number: Int16) { free.append(number) }
+    mutating func release(_ number: Int16) {
+        free.append(number)
+        guard bytes > 0, sendings[Int(number)].attempt != nil else { return }
+        bytes -= lines[Int(number)].count
+        if lines[Int(number)].count > Self.reusedBytes { lines[Int(number)] = [] }
+    }
 
     /// Frees an entry and returns its contents.
     mutating func take(_ number: Int16) -> (line: [UInt8], sending: Sending) {
-        release(number)
+        defer { release(number) }
         return (lines[Int(number)], sendings[Int(number)])
     }
 }

@@ -109,7 +109,7 @@ extension Forwarder {
     }
 
     /// The place of a request's reply.
-    private struct Slot: Hashable {
+    struct Slot: Hashable {
         let connection: ConnectionNumber
         let number: Int
 

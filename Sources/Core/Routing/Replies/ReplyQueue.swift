@@ -64,8 +64,9 @@ struct ReplyQueue: ~Copyable {
     var deferred: [DeferredCommand] = []
     /// The early bytes of the first pending reply.
     var slowReply = SlowReply.State.off
-    /// True if the client has hung up on a waiting write, so that none of its writes is resent.
-    var hasGivenUp = false
+    /// The writes that are not resent, because the client has hung up while one was waiting.
+    var abandoned = Abandonment.none
+    var hasGivenUp: Bool { abandoned == .all }
 
     /// The keys with pending commands.
     var keys = WaitingKeys()

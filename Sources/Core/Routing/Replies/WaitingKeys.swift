@@ -25,11 +25,19 @@ struct WaitingKeys {
 
     /// The bits of the keys that have pending writes, and the reply slot of the latest write.
     private var written: (bits: UInt64, slot: Int) = (0, -1)
+    /// The bits of `written` that more than one write has set.
+    private var rewritten: UInt64 = 0
 
     /// Records a write of a chosen key.
     mutating func noteWrite(_ hash: KeyHash, slot: Int) {
+        rewritten |= written.bits & 1 &<< hash.value
         written = (written.bits | 1 &<< hash.value, max(written.slot, slot))
         markOrdered(hash)
+    }
+
+    /// Like ``isWritten(_:after:)``, for the slot of a write of that key.
+    func isWrittenAgain(_ hash: KeyHash, after slot: Int) -> Bool {
+        written.slot > slot && rewritten & 1 &<< hash.value != 0
     }
 
     /// Returns true if a chosen key may have been written by a command after this reply slot.
@@ -82,5 +90,6 @@ struct WaitingKeys {
         hasOrdered = false
         ordered = InlineArray(repeating: 0)
         written.bits = 0
+        rewritten = 0
     }
 }

@@ -4,10 +4,12 @@
 //
 // 1. Retiring ends when no copy of this node's keys can be served and this node's own read leases
 //    have expired. The successor knows neither, so it could not invalidate or acknowledge them.
-// 2. Quiescing ends when every live link from another node is held and has no request in flight.
+// 2. Quiescing ends when every live link from another node is held and has no request in flight,
+//    and the backup nodes have confirmed all changes.
 // 3. Stopping ends after an iteration without a serve lease.
 // 4. Arriving ends when the links to the other members are open.
 internal import Coherence
+internal import DataPlane
 public import Placement
 public import Primitives
 
@@ -116,7 +118,9 @@ public struct RouterRestart {
             return (silent.isEmpty || time >= Self.answerTimeout) && !hasCopies
                 && (!hasReadLeases || time >= Self.readLeaseTimeout)
         case .quiescing:
-            return tell(.hold, &forwarder).allSatisfy(silent.contains) || time >= Self.answerTimeout
+            return tell(.hold, &forwarder).allSatisfy(silent.contains)
+                && host.allSatisfy { !$0.backups.source.hasUnconfirmedChanges }
+                || time >= Self.answerTimeout
         case .arriving:
             let areOpen = forwarder.links.places.allSatisfy { link in
                 link.map { $0.pointee.state.open != nil } ?? true

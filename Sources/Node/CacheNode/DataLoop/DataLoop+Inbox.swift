@@ -80,6 +80,9 @@ extension DataLoop {
             RouterRestart.enter(stage, &router)
             if stage == .stopped {
                 shared.cluster?.restart.bequeath(RouterRestart.owedDeletes(of: router))
+                if router.hasUnconfirmedChanges {
+                    shared.cluster?.restart.recordUnconfirmedChanges()
+                }
             }
         case .inheritDeletes:
             let time = shared.clock.now

@@ -105,8 +105,9 @@ struct LoopSampling: ~Copyable {
             look.keep { key in
                 let hash = KeyHash(of: key.span.bytes)
                 if table.isOwn(table.route(key.span.bytes, hash)) { return true }
-                guard let backup = table.backup(of: key.span.bytes, hash) else { return false }
-                return backup.node == table.ownIndex
+                guard let own = table.ownIndex else { return false }
+                return table.backup(of: key.span.bytes, hash)?.role(
+                    of: table.topology.members[own].id) != nil
             }
         }
         shared.usage.add(look, of: shard, at: usage.advanceScanTime())

@@ -28,6 +28,8 @@ public enum HeirCheck {
     private static let nameLine = "kiln-heir-name: "
     /// The line of a child that has returned the contents of its settings files.
     private static let settingsLine = "kiln-heir-settings"
+    /// The line with which an heir says that it can read a table with backup roles.
+    private static let rolesLine = "kiln-heir-backup-roles"
     /// The longest time that a child may take.
     private static let timeoutSeconds = 30
     /// The most characters of a child's complaint that are reported.
@@ -70,6 +72,7 @@ public enum HeirCheck {
             guard code == 0 else { throw .system(call: "write", code: code) }
             print(settingsLine)
         }
+        print(rolesLine)
         print(verdict + MemoryShape(configuration.memory).plan(for: configuration.memory))
         return 0
     }
@@ -102,6 +105,10 @@ public enum HeirCheck {
             throw RestartFailure(reason(lines))
         }
         try checkConflicts(lines, shared)
+        if shared.topology?.hasBackupRoles == true, !lines.contains(where: { $0 == rolesLine }) {
+            throw RestartFailure(
+                "\(program.path) is an older release, which cannot read this cluster's backups")
+        }
         let plan = String(line.dropFirst(verdict.count))
         if lines.contains(where: { $0 == settingsLine }) {
             guard let settings = file.read().flatMap({ try? HandedSettings(protobuf: $0) }) else {

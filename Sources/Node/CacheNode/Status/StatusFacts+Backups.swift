@@ -1,6 +1,7 @@
 // What `kiln status` says about backups.
 internal import ControlPlane
 internal import NodeControl
+internal import Placement
 
 extension StatusFacts {
     /// The warning about backed-up keys that are not protected, if there are any.
@@ -13,8 +14,19 @@ extension StatusFacts {
         guard protection.owners.allSatisfy({ $0.node != nil }) else {
             return .warning(finding, "Backups need a second node that owns keys.")
         }
+        let full = protection.owners.filter { $0.count.missing > 0 }.compactMap(\.node?.name)
+        guard full.isEmpty else {
+            let names = Set(full).sorted().joined(separator: ", ")
+            return .warning(
+                finding, "The copies do not fit on \(names). Raise -m or -I there, or add a node.",
+                run: "backup")
+        }
+        if let owner = protection.owners.first(where: \.keys.sharesMachine) {
+            return .warning(
+                finding, "\(owner.member.name) and its backup node share a machine.", run: "backup")
+        }
         return .warning(
-            finding, "The others are moving or being copied. Stop no node until that is done.",
+            finding, "The others are being copied. Stop no node until that is done.",
             run: "backup --wait")
     }
 }

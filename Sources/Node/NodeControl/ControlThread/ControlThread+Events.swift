@@ -146,6 +146,12 @@ extension ControlThread {
         case .beginCrossing: "the crossing to another placement of keys has begun"
         case .endCrossing: "the crossing to another placement of keys is complete"
         case .backUp(let added, let removed): Self.backupChange(adding: added, removing: removed)
+        case .backupRoles(let leaving):
+            leaving.isEmpty
+                ? "all nodes that own keys can be backup nodes"
+                : "moving the backups off \(leaving.map { name(of: $0) }.joined(separator: ", "))"
+        case .backup(let report, let owner) where report.status == .complete:
+            "\(name(of: owner)) has sent all its backed-up items"
         case .backup(_, let owner):
             "\(name(of: owner)) gets another backup node, because its former one confirmed nothing"
         case .afterOutage(let setting): "after-outage is now \(setting.name)"
@@ -289,7 +295,9 @@ extension Event {
             switch command {
             case .join, .admit, .remove: .member
             case .flush, .flushPrefixes, .forgetItems: .flush
-            case .newEpoch, .followMode, .tell, .answer, .afterOutage, .backUp, .backup: .cluster
+            case .newEpoch, .followMode, .tell, .answer, .afterOutage, .backUp, .backup,
+                .backupRoles:
+                .cluster
             case .pin, .unpin: .hotKey
             case .lock: .lock
             default: .move

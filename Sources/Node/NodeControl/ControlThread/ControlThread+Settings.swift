@@ -13,9 +13,9 @@ internal import SWIM
 extension ControlThread {
     /// The advice for a cluster whose clients choose a node by key.
     private static let serverListWarning =
-        "clients with a server list drop writes while a node is down, and backed-up keys are never"
-        + " forgotten, so an old value can stay; they also give up a node that is slow. Back up"
-        + " only keys that exist in the cache alone, or connect through a near node or a balancer"
+        "clients with a server list drop writes while a node is down or slow. Backed-up keys are"
+        + " never discarded, so an old value can stay. Back up only keys that exist in the cache"
+        + " alone, or use a near node"
 
     /// Changes the list of prefixes, or describes the backups if there are no `words`.
     func backup(_ words: [String], _ request: ControlRequest) {
@@ -46,6 +46,16 @@ extension ControlThread {
         json.add("prefixes", protection.prefixes.map { BackupPattern($0).description })
         json.add("protected_share", protection.share)
         json.add("is_protected", protection.isComplete)
+        json.add("is_copied", protection.isCopied)
+        json.add(
+            "counts",
+            zip(protection.prefixes, protection.counts ?? []).map { prefix, count in
+                var line = JSONText()
+                line.add("prefix", BackupPattern(prefix).description)
+                line.add("items", count.items)
+                line.add("copies", count.items - count.missing)
+                return line
+            })
         json.add("is_member", topology.lists(instance.id, bootID: instance.identity.bootID))
         let hasServerList =
             instance.state.addresses.routing == .byKey || topology.placement.clientsChooseNode
@@ -60,6 +70,8 @@ extension ControlThread {
                 line.add("owned_share", owner.owned)
                 line.add("protected_share", owner.protected / owner.owned)
                 line.add("is_protected", owner.isProtected)
+                line.add("missing_copies", owner.count.missing)
+                line.add("shares_machine", owner.keys.sharesMachine)
                 return line
             })
         return json

@@ -48,6 +48,7 @@ package final class SharedRestart: Sendable {
     private let pausedAt = Atomic<Int64>(0)
     /// The owed deletes on their way from the event loops to the record, or back.
     private let deletes = Mutex<[InheritedDelete]>([])
+    private let hasUnconfirmedChanges = Atomic(false)
     /// The encoded events on their way from the control thread to the record, or back.
     let events = Mutex<[UInt8]>([])
     /// True if this process took its predecessor's place, rather than joining like a new node.
@@ -103,13 +104,19 @@ package final class SharedRestart: Sendable {
         guard case .stopped(var succession)? = ask(.stop, cluster) else {
             return ClusterHandover(deletes: deletes.withLock { $0 }).protobuf
         }
-        succession.hasClosedWriters = hasClosedWriters
+        succession.hasClosedWriters =
+            hasClosedWriters || hasUnconfirmedChanges.load(ordering: .acquiring)
         let abandons = abandonsCluster.load(ordering: .acquiring)
         return ClusterHandover(
             succession: abandons ? nil : succession,
             pausedAt: UInt64(clamping: pausedAt.load(ordering: .relaxed)),
             deletes: deletes.withLock { $0 }, events: abandons ? [] : events.withLock { $0 }
         ).protobuf
+    }
+
+    /// Records that some writers will get no reply, because a backup node has not confirmed.
+    package func recordUnconfirmedChanges() {
+        hasUnconfirmedChanges.store(true, ordering: .releasing)
     }
 
     /// Adds the deletes that an event loop owes to the record for the next process.

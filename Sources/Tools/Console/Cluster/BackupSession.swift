@@ -8,6 +8,26 @@ struct BackupAnswer: ClusterAnswer {
         let name: String
         let backupNode: String?
         let ownedShare, protectedShare: Double
+        let missingCopies: Int?
+        let sharesMachine: Bool?
+
+        /// The reason why a backup that has been sent does not protect all keys.
+        var warning: String? {
+            let node = printable(backupNode ?? "its backup node")
+            if sharesMachine == true { return "\(printable(name)) and \(node) share a machine" }
+            guard let missingCopies, missingCopies > 0 else { return nil }
+            return "\(node) had no room for \(missingCopies) of \(printable(name))'s items"
+        }
+    }
+
+    struct Count: Decodable {
+        let prefix: String
+        let items, copies: Int
+
+        var text: String {
+            guard items > 0 else { return "none match \(printable(prefix))" }
+            return "\(items) of \(printable(prefix)), \(copies) with a second copy"
+        }
     }
 
     let epoch: Int
@@ -16,6 +36,12 @@ struct BackupAnswer: ClusterAnswer {
     let isProtected, isMember: Bool
     let warning: String?
     let owners: [Owner]
+    /// The members that 0.3.0 does not send.
+    let isCopied: Bool?
+    let counts: [Count]?
+
+    /// True if nothing is left to send, even if some items did not fit.
+    var isDone: Bool { isCopied ?? isProtected }
 
     static let needsNode = "backups need a second node that owns keys"
 
@@ -24,11 +50,19 @@ struct BackupAnswer: ClusterAnswer {
 
     var heading: [(name: String, value: String)] {
         guard !prefixes.isEmpty else { return [("backed up", "nothing")] }
-        return [
+        var lines = [
             ("backed up", printable(prefixes.joined(separator: " "))),
             ("protected", Self.percent(protectedShare)),
-        ] + (warning.map { [("warning", printable($0))] } ?? [])
-            + (owners.contains { $0.backupNode == nil } ? [("note", Self.needsNode)] : [])
+        ]
+        lines += (counts ?? []).map { ("items", $0.text) }
+        lines += owners.compactMap(\.warning).map { ("warning", $0) }
+        for (index, sentence) in (warning ?? "").split(separator: ". ").enumerated() {
+            lines.append((index == 0 ? "warning" : "", printable(String(sentence)) + "."))
+        }
+        if owners.contains(where: { $0.backupNode == nil }) {
+            lines.append(("note", Self.needsNode))
+        }
+        return lines
     }
 
     var rows: Table? {
@@ -71,7 +105,7 @@ public struct BackupSession {
         epoch = change.epoch
     }
 
-    /// Describes the backups; with `waitingSeconds`, only once all chosen keys are protected.
+    /// Describes the backups; with `waitingSeconds`, only once all items are sent and counted.
     public func report(
         waitingSeconds: Int?, _ client: inout MemcachedClient
     ) throws(ConsoleError) -> ClusterReport {
@@ -91,7 +125,7 @@ public struct BackupSession {
             let state = try BackupAnswer(json: reply, from: server)
             let isCurrent = state.epoch >= epoch
             protectedSince =
-                isCurrent && state.isProtected && state.isMember ? protectedSince ?? clock.now : nil
+                isCurrent && state.isDone && state.isMember ? protectedSince ?? clock.now : nil
             let isSteady = protectedSince.map { clock.now - $0 >= Self.steadyTime } ?? false
             if waitingSeconds == nil ? isCurrent : isSteady {
                 return try ClusterReport(.backup, reply, server: server)
@@ -112,7 +146,8 @@ public struct BackupSession {
         var client = try MemcachedClient(administering: server)
         // An older release does not know the verb.
         guard let reply = try client.askIfPossible(["backup"]) else { return false }
-        return try BackupAnswer(json: reply, from: server).isProtected
+        let state = try BackupAnswer(json: reply, from: server)
+        return state.isProtected || state.isDone
     }
 
     /// Waits until all backed-up keys are protected, for at most the default time.
@@ -123,6 +158,7 @@ public struct BackupSession {
 
     private static func lack(_ state: BackupAnswer) -> String {
         guard state.isMember else { return "this node has not joined the cluster yet" }
+        if state.isProtected { return "backed-up keys are still moving or being counted" }
         return state.owners.contains { $0.backupNode == nil }
             ? BackupAnswer.needsNode
             : "only \(BackupAnswer.percent(state.protectedShare)) of the keys are protected"

@@ -93,6 +93,11 @@ struct PromiseLedger {
         _ operation: ClusterOperation, _ before: StoredValue?, _ after: StoredValue?,
         at now: Int64
     ) throws(Finding) {
+        // A write of a chosen key runs again if its first effect was lost with its owner.
+        let isRedone =
+            operation.executions > 0 && operation.isChosen && !operation.isAcknowledged
+            && !shows(before, operation)
+        if isRedone { (operation.hasWritten, operation.isLost) = (false, false) }
         operation.executions += 1
         operation.executedAt = now
         if operation.isPlainRead, let earlier = operation.before {
@@ -102,7 +107,7 @@ struct PromiseLedger {
         operation.after = after
         // A waiting read runs repeatedly; its last result before any timeout counts.
         let mayRepeat = operation.isPlainRead || operation.kind == .patientRead
-        guard operation.executions == 1 || mayRepeat else {
+        guard operation.executions == 1 || mayRepeat || isRedone else {
             throw Finding("a command is executed once", "\(operation.brief) is executed again")
         }
         guard !operation.deletes || after == nil else {
@@ -291,5 +296,15 @@ struct PromiseLedger {
     mutating func flushed(_ keys: some Sequence<Int>, began: Int64, epoch: UInt64) {
         let version = Version(epoch: epoch, counter: 0).value
         for key in keys { floors[key].raise(began: began, version: version) }
+    }
+
+    /// Returns true if an item is the one that a write has stored, or has replaced that one.
+    private func shows(_ item: StoredValue?, _ write: ClusterOperation) -> Bool {
+        guard write.hasWritten, let first = write.after else { return false }
+        var item = item
+        while let later = item, later.version > first.version {
+            item = writers[later.value]?.before.flatMap { $0.version < later.version ? $0 : nil }
+        }
+        return item == first
     }
 }

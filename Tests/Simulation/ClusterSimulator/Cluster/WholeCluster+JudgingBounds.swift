@@ -43,9 +43,16 @@ extension WholeCluster {
                 owner.id == loser.id && owner.heirOf == loser.bootID
                 && handOff?.phase != .switched
             let backup = before.backup(of: bytes.span.bytes, hashes[key])
+            // No chosen key changes after a switch, so the source still has its item.
+            let isSource =
+                backup?.sender.map { previous.members[$0].isSame(as: owner) } == true
+                && handOff?.phase == .switched
+            let hasItems = previous.members.contains {
+                $0.id == owner.id && [owner.bootID, owner.heirOf].contains($0.bootID)
+            }
             let isPromoted =
-                backup.map { previous.members[$0.node].isSame(as: owner) && lowest >= $0.bound }
-                ?? false
+                isSource
+                || hasItems && backup?.role(of: owner.id).map { lowest >= $0.bound } == true
             guard !isHandedOver, !isInherited, !isPromoted else { continue }
             throw Finding(
                 "a key that moves without its item starts empty",

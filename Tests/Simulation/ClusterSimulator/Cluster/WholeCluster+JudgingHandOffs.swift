@@ -94,7 +94,9 @@ extension WholeCluster {
             else { continue }
             world.coverage.add(.itemsAbandoned)
             let bound = table.minVersion(of: word.span.bytes, hashes[key])
-            guard item.version >= bound.value else { continue }
+            // The target has confirmed every acknowledged write of a chosen key.
+            let isBackup = table.isChosen(word.span.bytes) && !ledger.isOutdated(key, item)
+            guard item.version >= bound.value, !isBackup else { continue }
             throw Finding(
                 "an abandoned hand-off leaves nothing that counts",
                 "key-\(key) is \(item) under table \(table.epoch)")

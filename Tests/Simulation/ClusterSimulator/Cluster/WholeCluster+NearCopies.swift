@@ -57,6 +57,7 @@ extension WholeCluster {
             let note = try NearNote(protobuf: frame.note)
             world.coverage.add(.nearFetches, UInt64(note.fetches.count))
             if note.release != nil { world.coverage.add(.ownCopiesReleased) }
+            if note.repeated != nil { world.coverage.add(.writesRepeated) }
             try frame.note.withUnsafeBytes { try loop.router.applyNote(header, $0, of: frame.node) }
         } catch { throw Finding("messages survive their encoding", "\(frame.note): \(error)") }
     }

@@ -78,6 +78,8 @@ public enum CoverageEvent: Int, CaseIterable, Sendable {
     case valuesDemoted, valuesRead, valuesLoaded, valuesLost, flashStalls, flushesDuringReads
     case valuesMoved, changesDuringMoves, flushesDuringMoves, movesCutShort
     case machinesLostWithBackups, ownersLostWithWrites, forgottenKeysChosen, backupNodesLagging
+    /// Machines that were lost during a planned event, and writes that were sent again.
+    case machinesLostInEvents, writesRepeated
 }
 
 extension CoverageEvent {
@@ -118,6 +120,7 @@ extension CoverageEvent {
     public static let backups: [CoverageEvent] = [
         .repliesHeld, .writesBackedUp, .backupReads, .backupsStuck, .backupMessagesDelayed,
         .machinesLostWithBackups, .ownersLostWithWrites, .forgottenKeysChosen, .backupNodesLagging,
+        .machinesLostInEvents, .writesRepeated,
     ]
 
     /// The events of a cluster with flash.

@@ -17,7 +17,7 @@ extension WholeCluster {
         guard connection.isOpen, isRead(operation, of: connection, loop) else { return }
         compose(for: connection.number, loop)
         operation.isChosen = keys[operation.key].withUnsafeBytes { loop.router.isChosen($0) }
-        operation.addressBound = operation.isChosen ? 0 : loop.gate?.table.addressBound ?? 0
+        operation.addressBound = addressBound(of: operation.key, loop)
         if connection.hasGivenUp, operation.sent.command.verb.hasDataBlock,
             !operation.sent.command.needsMatchingCAS
         {

@@ -86,8 +86,7 @@ extension WholeCluster {
         guard case .serve(let notBefore)? = verdict(loop, key) else { return nil }
         let moment = Moment(
             loop.clocks, notBefore: loop.host.memory.bound(notBefore),
-            writtenSince: keys[key].withUnsafeBytes { loop.router.isChosen($0) }
-                ? 0 : loop.gate?.table.addressBound ?? 0)
+            writtenSince: addressBound(of: key, loop))
         return ClusterExecution.Snapshot(
             keys[key], in: &loop.shard(of: hashes[key]).shard, at: moment)
     }

@@ -139,7 +139,8 @@ extension WholeCluster {
     private mutating func judgeScannedItem(of key: Int) throws(Finding) {
         let bytes = keys[key]
         guard let table = leader.flatMap({ nodes[$0].process?.table }),
-            let place = table.backup(of: bytes.span.bytes, hashes[key])
+            let place = table.backup(of: bytes.span.bytes, hashes[key]), let owner = place.sender,
+            let role = place.reader, let node = table.topology.memberIndex(of: role.node)
         else { return }
         func value(on member: Int, notBefore: Version) -> String? {
             let node = nodes.first { $0.id == table.topology.members[member].id }
@@ -148,9 +149,9 @@ extension WholeCluster {
             return shard?.peek(bytes, notBefore: notBefore, at: now)?.value
         }
         let lowest = table.minVersion(of: bytes.span.bytes, hashes[key])
-        let served = value(on: place.owner, notBefore: lowest)
-        let stored = value(on: place.owner, notBefore: .lowest)
-        let backedUp = value(on: place.node, notBefore: max(lowest, place.bound))
+        let served = value(on: owner, notBefore: lowest)
+        let stored = value(on: owner, notBefore: .lowest)
+        let backedUp = value(on: node, notBefore: max(lowest, role.bound))
         if served != stored { world.coverage.add(.forgottenKeysChosen) }
         guard let backedUp, backedUp != served else { return }
         throw Finding(

@@ -17,6 +17,8 @@ struct BackupPlanning {
     private static let prefixes = ["", "key-", "key-1", "key-2", "key-3"].map { Array($0.utf8) }
 
     let isUsed: Bool
+    /// False if the cluster keeps the rules of 0.3.0, as it does during an upgrade.
+    let hasRoles: Bool
     var random: SeededGenerator
     /// The time at which an item was last evicted under each key, on any node.
     var evictedAt: [Int: Int64] = [:]
@@ -26,6 +28,7 @@ struct BackupPlanning {
     init(_ options: SimulationOptions) {
         random = SeededGenerator(seed: options.seed, purpose: 70)
         isUsed = random.chance(permille: 350) || options.hasBackups
+        hasRoles = options.seed % 7 != 0
     }
 
     /// Draws a prefix; half of them cover all keys.
@@ -68,6 +71,14 @@ extension WholeCluster {
         }
     }
 
+    /// Returns the epoch before which a loop's address hides the values of a key.
+    func addressBound(of key: Int, _ loop: ClusterLoop) -> UInt64 {
+        guard let table = loop.gate?.table, case let bytes = keys[key] else { return 0 }
+        let own = nodes[loop.address.machine].id
+        return table.topology.ring.backups.addressBound(of: bytes.span.bytes, at: own)
+            ?? table.addressBound
+    }
+
     /// Records the backup, if any, that must confirm a write which has just been executed.
     func noteBackup(
         of operation: ClusterOperation, _ execution: ClusterExecution, _ loop: ClusterLoop
@@ -101,7 +112,7 @@ extension WholeCluster {
             guard let process = node.process else { continue }
             try judgeReadableBackup(of: operation.key, on: node, process)
             try judgeCopy(ofChosen: operation.key, on: node, process)
-            if reply == .done, node.id == operation.backup?.backup.node {
+            if reply == .done {
                 try judgeConfirmation(of: operation, on: node, process)
             }
         }
@@ -134,12 +145,10 @@ extension WholeCluster {
     ) throws(Finding) {
         let (bytes, shard) = (keys[key], process.shards[key % Self.shardsPerNode])
         guard shard.copy(of: bytes) != nil, let table = process.table,
-            table.epoch == pool.table?.epoch, table.isChosen(bytes.span.bytes),
-            case let route = table.route(bytes.span.bytes, hashes[key]),
-            let backup = table.topology.backup(of: table.topology.members[Int(route.owner)].id),
-            backup.node == node.id,
+            table.epoch == pool.table?.epoch,
+            let role = table.backup(of: bytes.span.bytes, hashes[key])?.role(of: node.id),
             let version = shard.version(of: bytes, at: clock(of: node.index)),
-            version.epoch >= max(backup.since, table.arcEpoch(route))
+            version >= role.bound
         else { return }
         throw Finding(
             "no copy counts as a backup",
@@ -155,7 +164,7 @@ extension WholeCluster {
         else { return }
         let node = nodes[loop.address.machine]
         let backup = newest.gate?.table.topology.backup(of: frame.node)
-        guard backup?.id != header.id || backup?.node != node.id else { return }
+        guard backup?.id != header.id else { return }
         throw Finding(
             "no message counts for a later backup",
             "\(node.name) confirms backup \(header.id) under table \(newest.router.epoch)")
@@ -172,7 +181,7 @@ extension WholeCluster {
             let table = process.table, table.topology.lists(node.id, bootID: process.bootID),
             topologies.keys.max() == table.epoch, table.topology.backups.contains(noted.backup),
             value.version >= table.minVersion(of: bytes.span.bytes, hashes[key]).value,
-            let bound = table.backup(of: bytes.span.bytes, hashes[key])?.bound
+            let bound = table.backup(of: bytes.span.bytes, hashes[key])?.role(of: node.id)?.bound
         else { return }
         guard shard.knownFlush >= noted.coveringFlush else {
             throw Finding(
@@ -193,33 +202,40 @@ extension WholeCluster {
     func judgeBackup(of key: Int, from before: RoutingTable, to after: RoutingTable) throws(Finding)
     {
         let (bytes, hash, epoch) = (keys[key], hashes[key], after.epoch)
-        guard let old = before.backup(of: bytes.span.bytes, hash) else {
-            // The arc of a completed hand-off has had no backup since it got its epoch.
-            let isDelivered = before.topology.handOffs.contains {
-                $0.phase == .switched
-                    && ArcSet($0.arcs, on: before.placement).contains(bytes.span.bytes, hash)
+        let old = before.backup(of: bytes.span.bytes, hash)
+        // The source of a completed hand-off has all items, and the arc got its epoch before.
+        let switched = before.topology.handOffs.first {
+            $0.phase == .switched
+                && ArcSet($0.arcs, on: before.placement).contains(bytes.span.bytes, hash)
+        }
+        for role in after.backup(of: bytes.span.bytes, hash)?.roles ?? []
+        where role.bound < old?.role(of: role.node)?.bound ?? Version(epoch: epoch, counter: 0) {
+            if let switched, switched.source == role.node || !after.topology.hasBackupRoles {
+                continue
             }
-            guard !isDelivered, let new = after.backup(of: bytes.span.bytes, hash),
-                new.bound.epoch < epoch
-            else { return }
             throw Finding(
                 "a backup that has missed changes does not count",
-                "table \(epoch) backs up key-\(key) again, from epoch \(new.bound.epoch)")
+                "table \(epoch) backs up key-\(key) again, from epoch \(role.bound.epoch)")
         }
-        let (owner, node) = (before.topology.members[old.owner], before.topology.members[old.node])
+        let owner = before.topology.members[Int(before.route(bytes.span.bytes, hash).owner)]
         let next = after.topology.members[Int(after.route(bytes.span.bytes, hash).owner)]
         let members = after.topology.members
         let keepsItems = members.contains {
             $0.id == owner.id && ($0.bootID == owner.bootID || $0.heirOf == owner.bootID)
         }
-        guard !keepsItems, next.id != node.id,
-            members.contains(where: {
-                $0.id == node.id && $0.bootID == node.bootID && $0.weight > 0
-            })
+        let able = (old?.roles ?? []).filter { role in
+            members.contains {
+                $0.id == role.node && $0.weight > 0
+                    && before.topology.lists($0.id, bootID: $0.bootID)
+            }
+        }
+        let best = able.contains(where: \.isWhole) ? able.filter(\.isWhole) : able
+        guard !keepsItems, !best.isEmpty, !best.contains(where: { $0.node == next.id }),
+            next.id != switched?.source
         else { return }
         throw Finding(
             "a backup node takes over from a lost owner",
-            "table \(epoch) gives key-\(key) of \(owner.name) to \(next.name), not \(node.name)")
+            "table \(epoch) gives key-\(key) of \(owner.name) to \(next.name)")
     }
 
     /// Sometimes breaks a link behind a backup message, which then arrives after its successors.

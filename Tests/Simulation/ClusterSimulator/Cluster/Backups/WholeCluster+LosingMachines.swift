@@ -9,7 +9,7 @@ extension WholeCluster {
     }
 
     /// The time for which a lost machine stays away, which is enough to be removed.
-    private static let lossTime: Int64 = 6_000_000_000
+    static let lossTime: Int64 = 6_000_000_000
 
     /// Loses one or two machines in turn, and then turns the backups off for the other drills.
     mutating func loseMachines() throws(Finding) {
@@ -31,6 +31,7 @@ extension WholeCluster {
             }
             try loseMachine(&values)
         }
+        try loseMachineDuringEvent(&values)
         if backups.random.chance(permille: 500) { try delayBackupNode() }
         if backups.random.chance(permille: 350) { try loseOwnerWithWrite() }
         if backups.random.chance(permille: 350) { try chooseForgottenKeys() }
@@ -71,7 +72,7 @@ extension WholeCluster {
                 return nil
             }
             if table.epoch != epoch { (since, epoch) = (world.now, table.epoch) }
-            if control.protection?.isComplete == true, world.now >= since + 1_500_000_000,
+            if control.protection?.isCopied == true, world.now >= since + 1_500_000_000,
                 control.remainingReturnWait(at: clock(of: leader ?? 0)) == .zero
             {
                 return table.ring.backups
@@ -79,7 +80,7 @@ extension WholeCluster {
         }
         throw Finding(
             "a healed cluster protects its chosen keys",
-            unrest ?? String(describing: leaderControl?.protection?.owners.map(\.isProtected)))
+            unrest ?? String(describing: leaderControl?.protection?.owners.map(\.keys)))
     }
 
     private mutating func loseMachine(_ values: inout [Int: String]) throws(Finding) {
@@ -101,7 +102,9 @@ extension WholeCluster {
         let end = world.now + Self.lossTime + 3_000_000_000
         while world.now < end, let key = backups.random.pick(values.keys.sorted()) {
             if backups.random.chance(permille: 150) {
-                values[key] = try store(key, through: others)
+                // The heir of a memory file has the items, but not the receipts.
+                let mayBeUnknown = loss == .quickRestart || !backups.hasRoles
+                values[key] = try store(key, through: others, attempts: mayBeUnknown ? 3 : 1)
             }
             try expect(key, toBe: values[key], at: backups.random.pick(others) ?? 0)
             try run(until: world.now + backups.random.within(0...60_000_000))
@@ -113,8 +116,10 @@ extension WholeCluster {
     }
 
     /// Stores a value, and repeats the write only if it was in flight when its owner was lost.
-    mutating func store(_ key: Int, through entries: [Int]) throws(Finding) -> String? {
-        for _ in 0..<3 {
+    mutating func store(_ key: Int, through entries: [Int], attempts: Int = 3) throws(Finding)
+        -> String?
+    {
+        for _ in 0..<attempts {
             let entry = backups.random.pick(entries) ?? 0
             let (write, reply) = try carryOut(
                 .set, key, at: entry, seconds: 0, patience: 2 * Self.outagePatience)
@@ -128,7 +133,7 @@ extension WholeCluster {
         throw Finding("a chosen key's write waits for an owner", "key-\(key) stays unknown")
     }
 
-    private mutating func expect(_ key: Int, toBe value: String?, at entry: Int) throws(Finding) {
+    mutating func expect(_ key: Int, toBe value: String?, at entry: Int) throws(Finding) {
         let (read, reply) = try carryOut(.gets, key, at: entry, patience: Self.outagePatience)
         guard case .hit(let found, _) = reply, found == value else {
             throw Finding(

@@ -31,7 +31,7 @@ extension WholeCluster {
         try restartInPlace(node.index)
     }
 
-    private mutating func restartInPlace(_ index: Int) throws(Finding) {
+    mutating func restartInPlace(_ index: Int) throws(Finding) {
         guard let process = nodes[index].process, !process.restart.isUnderWay else { return }
         world.note("operator: \(nodes[index].name) restarts in place")
         process.restart.isUnderWay = true
@@ -166,7 +166,8 @@ extension WholeCluster {
             softAnswers: unreceivedSoftAnswers(of: process, on: node.index))
         // A closed TLS connection has the same effect as a client that waited too long.
         handover.succession.hasClosedWriters =
-            process.restart.hasClosedClients || !isAtPeace && restarts.random.chance(permille: 250)
+            process.restart.hasClosedClients || process.loops[0].router.hasUnconfirmedChanges
+            || !isAtPeace && restarts.random.chance(permille: 250)
         softAnswers.debts.removeAll(where: isOwn)
         finishLoading(process, on: node)
         node.handover = handover

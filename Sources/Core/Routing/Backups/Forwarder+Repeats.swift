@@ -1,0 +1,82 @@
+// Sends a write of a chosen key again if it got no reply; `ClusterRouter+Receipts` answers it.
+//
+// 1. A write is repeated only after the deadline of its previous attempt.
+// 2. It is not repeated once its client has written the key again, or has given up.
+// 3. If it fails after all, its outcome is unknown.
+import Coherence
+import MemcacheProtocol
+import Placement
+import Primitives
+
+/// The first attempts of the writes that one event loop repeats.
+struct RepeatedWrites {
+    /// The most writes; one stays listed until its time for repetitions has passed.
+    static let limit = 16_384
+
+    private var writes: [Forwarder.Slot: (write: RepeatedWrite, end: Instant)] = [:]
+
+    subscript(request: PendingRequest) -> RepeatedWrite? { writes[Forwarder.Slot(request)]?.write }
+
+    /// Lists a write, or returns false if there are too many.
+    mutating func add(_ write: RepeatedWrite, for request: PendingRequest) -> Bool {
+        guard writes.count < Self.limit else { return false }
+        writes[Forwarder.Slot(request)] = (write, request.beganAt + Outage.limit * 2)
+        return true
+    }
+
+    mutating func expire(at now: Instant) {
+        if !writes.isEmpty { writes = writes.filter { now < $0.value.end } }
+    }
+}
+
+extension Forwarder {
+    /// The unsent bytes on a link above which a write gets the ordinary deadline.
+    private static let shortBacklogBytes = 256 << 10
+
+    /// Records a write that waits for an owner, and returns the latest time at which it may run.
+    ///
+    /// A write that is delayed for longer could replace what its client has written after a timeout.
+    @inline(never)
+    mutating func prepare(
+        chosenWrite request: inout PendingRequest, _ text: UnsafeRawBufferPointer,
+        over link: UnsafeMutablePointer<Link>, _ open: UnsafeMutablePointer<OpenLink>
+    ) -> Instant {
+        var latest = request.deadline - PendingRequest.turnMargin
+        if request.verb != .delete, request.verb != .metaDelete,
+            link.pointee.output.unsent + text.count < Self.shortBacklogBytes
+        {
+            latest = min(latest, now + Outage.writeWait)
+        }
+        var write = RepeatedWrite(id: 0, epoch: 0)
+        if request.isRepeat {
+            // No node has held a key since epoch 0, so a write that is no longer listed is refused.
+            write = outages.repeats[request] ?? write
+            open.pointee.note = open.pointee.note ?? NearNote()
+            open.pointee.note?.repeated = write
+        } else {
+            write.epoch = epoch
+            write.id = RepeatedWrite.id(
+                from: id, request: open.pointee.nextNumber,
+                deadline: open.pointee.clockDistance.reading(at: latest), request.hash)
+        }
+        var sending = SentLines.Sending(
+            epoch: epoch, steadyDeadline: outages.steadyTime + (request.deadline - now))
+        if outages.mayRepeatWrites, !request.isPart { sending.attempt = (write, latest) }
+        request.line = link.pointee.lines.add(text, sending)
+        return latest
+    }
+
+    /// Parks a write that may have been executed, or returns false if it must fail.
+    mutating func repeatWrite(
+        _ request: PendingRequest, _ text: [UInt8], _ sending: SentLines.Sending, failedOn link: Int
+    ) -> Bool {
+        guard let (write, end) = sending.attempt,
+            replies.connections.find(request.connection)?.pointee.keys.isWrittenAgain(
+                request.hash, after: request.slot) == false,
+            outages.repeats.add(write, for: request)
+        else { return false }
+        var request = request
+        request.isRepeat = true
+        return keepForRetry(request, text, epoch: 0, failedOn: link, notBefore: end)
+    }
+}
