@@ -1,0 +1,167 @@
+"""No acknowledged write of a backed-up key is lost with one machine, whatever else the cluster is doing."""
+
+import itertools
+import random
+import signal
+import time
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+from threading import Event
+
+import pytest
+
+from blackbox.cluster import Cluster, Node
+from blackbox.faults import add
+from blackbox.network import LOOPBACK, NetworkNode
+from blackbox.waiting import wait_until
+from test_backups import protect
+from test_crossings import SWITCHES, read_by_hash
+
+EVENTS = ["join", "drain", "stop", "return", "crossing", "restart"]
+KEYS = [b"session:%d" % number for number in range(4_000)]
+# The first case of each event runs in CI. All others have a random moment, too, and need an idle machine.
+ROUNDS = [
+    pytest.param(seed, id=f"{EVENTS[seed % 6]}-{seed}", marks=[pytest.mark.timed] * (seed >= 6)) for seed in range(102)
+]
+
+
+class FlashCluster(Cluster):
+    def launch(self, number, flags):
+        return Node(*flags, "-m", "16", "--flash", f"{self.directory}/flash{number}:256m")
+
+
+@contextmanager
+def repeating(step, count):
+    """Calls `step` with a thread's number until the block ends, and raises what it has raised."""
+    done = Event()
+
+    def repeat(number):
+        while not done.wait(0.002):
+            step(number)
+
+    with ThreadPoolExecutor(count) as pool:
+        runs = [pool.submit(repeat, number) for number in range(count)]
+        try:
+            yield
+        finally:
+            done.set()
+        for run in runs:
+            run.result()
+
+
+def epoch(node):
+    return node.verb("members")["epoch"]
+
+
+def begin(event, cluster, subject, entry):
+    """Returns when the event has begun."""
+    if event == "join":
+        add(cluster)
+    elif event == "drain":
+        entry.verb(f"drain n{subject}")
+    elif event == "stop":
+        cluster.nodes[subject].process.terminate()
+    elif event == "restart":
+        cluster.nodes[subject].verb("restart")
+    elif event == "return":
+        cluster.nodes[subject].kill()
+        cluster.await_ring(len(cluster.nodes) - 1)
+        protect(entry)
+        cluster.restart(subject)
+        wait_until(lambda: all(one["in_ring"] for one in entry.verb("members")["members"]), "the node is back")
+    else:
+        before = epoch(entry)
+        wait_until(lambda: read_by_hash(cluster, len(cluster.nodes)) or epoch(entry) > before, "a crossing", 180)
+
+
+@pytest.mark.parametrize("seed", ROUNDS)
+def test_a_machine_is_killed_during_a_planned_event(seed, monkeypatch):
+    draw = random.Random(seed)
+    event, size, has_flash = EVENTS[seed % 6], 3 + seed // 6 % 2 * 2, (seed + seed // 6) % 3 == 2
+    monkeypatch.setenv(SWITCHES, "follow-quickly,forgive-at-once")
+    flags = ["--backup", "session:*", "--follow", "on" if event == "crossing" else "off"]
+    with (FlashCluster if has_flash else Cluster)([1] * size, *flags, threads=draw.choice([1, 2])) as cluster:
+        first, subject = draw.sample(range(size), 2)
+        entry = cluster.nodes[first]
+        # The values that each key may have: the acknowledged one, and those of later writes that failed.
+        allowed = {key: set() for key in KEYS}
+        numbers = itertools.count()
+
+        def write(client, key):
+            number = next(numbers)
+            is_stored = client.set(key, (b"%d" % number).ljust(2_500 * size if has_flash else 200)) == b"STORED"
+            allowed[key] = {number} if is_stored else allowed[key] | {number}
+
+        def check(client, key):
+            reply = client.ask_line(b"mg %b v\r\n" % key)
+            assert reply.startswith(b"VA"), (key, reply)
+            assert int(client.read_line()) in allowed[key], key
+
+        with entry.connect() as one, entry.connect() as other:
+
+            def step(number):
+                write([one, other][number], random.choice(KEYS[number:1_000:2]))
+                check([one, other][number], random.choice(KEYS[number::2]))
+
+            for key in KEYS:
+                write(one, key)
+            assert protect(entry)["is_protected"], entry.verb("backup")["counts"]
+            assert not has_flash or int(entry.statistics()["extstore_objects_written"]) > 0
+            with repeating(step, 2):
+                begin(event, cluster, subject, entry)
+                last = epoch(entry) + draw.randrange(1, 16)
+                end = time.monotonic() + draw.uniform(0, 0.5 if event == "restart" else 2)
+                while epoch(entry) < last and time.monotonic() < end:
+                    time.sleep(0.002)
+                others = [number for number in range(len(cluster.nodes)) if number != first]
+                cluster.nodes[subject if event in ("stop", "restart") else draw.choice(others)].kill()
+                cluster.await_ring(len(cluster.nodes) - 1)
+            for key in KEYS:
+                check(one, key)
+        for node in cluster.nodes:
+            node.kill()
+
+
+@pytest.mark.parametrize("fault", ["kill", "pause", "cut"])
+def test_increments_through_a_near_node_count_once(fault, apart, timing, monkeypatch, tmp_path):
+    monkeypatch.setenv(SWITCHES, "forgive-at-once")
+    cluster = apart(3, "--backup", "rate:*", *LOOPBACK)
+    flags = ["--weight", "0", "-s", str(tmp_path / "near.sock"), "-p", "11211", "--join", cluster.nodes[0].peer]
+    with NetworkNode(cluster.network, cluster.network.add_node(), *flags, *cluster.flags) as near:
+
+        def await_owners(count):
+            def is_ready():
+                state = near.verb("backup")
+                return state["is_copied"] and len(state["owners"]) == count
+
+            cluster.await_ring(count + 1)
+            wait_until(is_ready, f"{count} owners have their backups", 60)
+
+        await_owners(3)
+        clients = [near.connect(timing.pick(idle=4, loaded=20)) for _ in range(12)]
+        counted = [0] * len(clients)
+
+        def increment(number):
+            counted[number] += 1
+            assert clients[number].ask_line(b"incr rate:%d 1\r\n" % number) == b"%d" % counted[number]
+
+        assert {client.set(b"rate:%d" % number, b"0") for number, client in enumerate(clients)} == {b"STORED"}
+        for turn in range(timing.pick(idle=20, loaded=1)):
+            number = turn % 3 if timing.is_idle else (cluster.leader() + 1) % 3
+            with repeating(increment, len(clients)):
+                goal = max(counted) + 3
+                wait_until(lambda goal=goal: max(counted) > goal, "the counters run")
+                if fault == "cut":
+                    cluster.network.isolate(number)
+                else:
+                    cluster.nodes[number].process.send_signal(signal.SIGKILL if fault == "kill" else signal.SIGSTOP)
+                wait_until(lambda: len(near.verb("backup")["owners"]) == 2, "the owner is replaced")
+                cluster.network.heal()
+                if fault == "kill":
+                    cluster.nodes[number].kill()
+                    cluster.restart(number)
+                cluster.nodes[number].process.send_signal(signal.SIGCONT)
+                await_owners(3)
+        assert [int(client.get(b"rate:%d" % number)) for number, client in enumerate(clients)] == counted
+        for client in clients:
+            client.close()
