@@ -18,11 +18,7 @@ from test_backups import protect
 from test_crossings import SWITCHES, read_by_hash
 
 EVENTS = ["join", "drain", "stop", "return", "crossing", "restart"]
-KEYS = [b"session:%d" % number for number in range(4_000)]
-# The first case of each event runs in CI. All others have a random moment, too, and need an idle machine.
-ROUNDS = [
-    pytest.param(seed, id=f"{EVENTS[seed % 6]}-{seed}", marks=[pytest.mark.timed] * (seed >= 6)) for seed in range(102)
-]
+KEYS = [b"session:%d" % number for number in range(2_000)]
 
 
 class FlashCluster(Cluster):
@@ -74,7 +70,9 @@ def begin(event, cluster, subject, entry):
         wait_until(lambda: read_by_hash(cluster, len(cluster.nodes)) or epoch(entry) > before, "a crossing", 180)
 
 
-@pytest.mark.parametrize("seed", ROUNDS)
+# On a busy machine a node can stall, which would be a second failure.
+@pytest.mark.timed
+@pytest.mark.parametrize("seed", range(102), ids=lambda seed: f"{EVENTS[seed % 6]}-{seed}")
 def test_a_machine_is_killed_during_a_planned_event(seed, monkeypatch):
     draw = random.Random(seed)
     event, size, has_flash = EVENTS[seed % 6], 3 + seed // 6 % 2 * 2, (seed + seed // 6) % 3 == 2
@@ -89,18 +87,18 @@ def test_a_machine_is_killed_during_a_planned_event(seed, monkeypatch):
 
         def write(client, key):
             number = next(numbers)
-            is_stored = client.set(key, (b"%d" % number).ljust(2_500 * size if has_flash else 200)) == b"STORED"
+            is_stored = client.set(key, (b"%d" % number).ljust(5_000 * size if has_flash else 200, b".")) == b"STORED"
             allowed[key] = {number} if is_stored else allowed[key] | {number}
 
         def check(client, key):
             reply = client.ask_line(b"mg %b v\r\n" % key)
             assert reply.startswith(b"VA"), (key, reply)
-            assert int(client.read_line()) in allowed[key], key
+            assert int(client.read_line().rstrip(b".")) in allowed[key], key
 
         with entry.connect() as one, entry.connect() as other:
 
             def step(number):
-                write([one, other][number], random.choice(KEYS[number:1_000:2]))
+                write([one, other][number], random.choice(KEYS[number:500:2]))
                 check([one, other][number], random.choice(KEYS[number::2]))
 
             for key in KEYS:

@@ -47,15 +47,15 @@ struct BackupScan {
 
     /// Asks for another scan of the items that are read, after the one that is under way.
     mutating func refresh() {
-        if purpose == nil { begin(.refresh) } else { wantsRefresh = true }
+        wantsRefresh = purpose != nil
+        if purpose == nil { begin(.refresh) }
     }
 
     /// Ends the scan; call this once it has nothing left to send and its messages are confirmed.
-    mutating func finish() {
-        purpose = nil
-        if wantsRefresh { begin(.refresh) }
-        wantsRefresh = false
-    }
+    mutating func finish() { purpose = nil }
+
+    /// Begins the refresh that had to wait, if no other scan is under way.
+    mutating func resumeRefresh() { if wantsRefresh { refresh() } }
 
     /// The keys that ``takeLarge()`` returns, in that order.
     var largeKeys: some Sequence<[UInt8]> { (large?.keys ?? []).reversed() }

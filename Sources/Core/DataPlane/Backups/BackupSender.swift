@@ -17,7 +17,8 @@ struct BackupSender {
     private static let windowBytes = 4 << 20
     /// The pause after a refusal, in which the backup node catches up with a table or a flush.
     private static let pause = Interval.milliseconds(3)
-    /// The time to live below which an item is not asked for, as its backup expires a little sooner.
+    /// The time to live below which an item is not asked for, as its backup expires a little
+    /// sooner.
     private static let expiringNanoseconds: Int64 = 2_000_000_000
 
     /// An unconfirmed message.
@@ -92,6 +93,8 @@ struct BackupSender {
         if first.scan != nil, scan.start == nil, sent.allSatisfy({ $0.scan == nil }) {
             if scan.purpose == .count { tally.finish(at: now) }
             scan.finish()
+            // Refreshes must not keep a count waiting forever.
+            if !tally.isDue(at: now) { scan.resumeRefresh() }
         }
         return true
     }
@@ -123,9 +126,11 @@ struct BackupSender {
                 ofFirst: changes.keys(from: unsent), mayWait: false, at: now)
             if awaitsFlash { break }
             let entry = changes[unsent]
+            defer { unsent += 1 }
+            // The message already has this key's latest state, with all its receipts.
+            if changes.repeatsKey(at: unsent, since: sentBefore) { continue }
             elements.receipts = changes.receipts(of: entry.hash, from: confirmed)
             elements.append(stateOf: entry.key, for: .change, &store, &fills, to: &writer)
-            unsent += 1
         }
         if header.kind == .count {
             message.counted = count(plan, &store, at: now, &elements, &writer)

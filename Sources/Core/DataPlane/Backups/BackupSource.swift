@@ -68,7 +68,8 @@ public struct BackupSource {
     public var hasUnconfirmedChanges: Bool { changes.count > 0 }
     /// The ID of the backup in effect.
     public var id: UInt64? { plan?.outgoing?.id }
-    /// The ID of the backup whose items are all sent; nil while the plan in effect has some to send.
+    /// The ID of the backup whose items are all sent; nil while the plan in effect has some to
+    /// send.
     public var completedID: UInt64? {
         next == nil && senders.allSatisfy { $0.scan.purpose != .copy } ? id : nil
     }
@@ -178,8 +179,9 @@ public struct BackupSource {
         if let index = index(of: node) { senders[index].scan.refresh() }
     }
 
-    /// Begins to count the items on the backup node, if that is due and nothing else is scanned.
-    mutating func countIfDue(buckets: Int, at now: Instant) {
+    /// Begins a count if one is due, or else the refreshes that are waiting.
+    mutating func beginDueScans(buckets: Int, at now: Instant) {
+        defer { for index in senders.indices { senders[index].scan.resumeRefresh() } }
         guard let plan, plan.table.topology.hasBackupRoles, senders.count == 1,
             senders[0].scan.purpose == nil,
             senders[0].tally.begin(

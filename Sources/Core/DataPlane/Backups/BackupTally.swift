@@ -20,9 +20,11 @@ public struct BackupTally {
     private var running: [BackupCount] = []
     private var due = Instant.distantPast
 
+    func isDue(at now: Instant) -> Bool { now >= due }
+
     /// Begins a count, or returns false if none is due.
     mutating func begin(prefixes: Int, buckets: Int, at now: Instant) -> Bool {
-        guard now >= due else { return false }
+        guard isDue(at: now) else { return false }
         running = Array(repeating: BackupCount(), count: prefixes)
         let pause = Interval(nanoseconds: Int64(buckets) * Self.bucketNanoseconds)
         due = now + max(Self.leastPause, pause)

@@ -42,7 +42,7 @@ extension ShardInstance {
     public mutating func tendBackups(of shards: Int, at now: Instant) {
         backups.receipts.expire(at: now)
         guard !store.isReopening else { return }
-        backups.source.countIfDue(buckets: store.bucketCount * shards, at: now)
+        backups.source.beginDueScans(buckets: store.bucketCount * shards, at: now)
     }
 
     /// Appends the next message for a backup node, or returns false if there is none now.

@@ -78,6 +78,12 @@ struct UnconfirmedChanges {
         return true
     }
 
+    /// Returns true if the key of an entry has an earlier one at `first` or after it.
+    func repeatsKey(at position: Int, since first: Int) -> Bool {
+        guard let previous = self[position].previous, previous >= first else { return false }
+        return self[previous].key == self[position].key
+    }
+
     /// Returns the receipts in a key's entries from a position on.
     func receipts(of hash: KeyHash, from first: Int) -> [UInt8] {
         var found: [UInt8] = []

@@ -2,7 +2,8 @@
 //
 // 1. An arc's sender has a backup node, which gets a role. So does the target of a hand-off.
 // 2. A whole role ends only once the sender's backup node has a whole one.
-// 3. When a hand-off ends, the roles stay, and the source gets a complete one in place of the target.
+// 3. When a hand-off ends, the roles stay, and the source gets a complete one in place of the
+//    target.
 // 4. When an arc changes its owner in any other way, all roles end, because their nodes may differ
 //    from the new owner in writes that were never acknowledged.
 // 5. A role outlives a restart that keeps the items. After a crash, they are sent again.
@@ -181,7 +182,8 @@ extension BackedUpArc {
     static func merging(_ pieces: [BackupPiece]) -> BackedUpArc? {
         guard var merged = pieces.first?.backups else { return nil }
         let lowest = pieces.map(\.record.lowestVersion)
-        // The owner restamps its items to the highest minimum version, and the backup node does not.
+        // The owner restamps its items to the highest minimum version, and the backup node does
+        // not.
         let floor = lowest.min() == lowest.max() ? .lowest : lowest.max() ?? .lowest
         for piece in pieces {
             let isSame = piece.backups.roles.elementsEqual(merged.roles) {

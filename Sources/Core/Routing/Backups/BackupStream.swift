@@ -12,7 +12,7 @@ struct BackupStream {
     /// The state of the scan's time slice in one iteration.
     private enum Slice { case notDue, due, begun }
 
-    /// What this event loop knows about one backup node.
+    /// This event loop's view of one backup node.
     private struct Peer {
         let node: NodeID
         /// The number of times that the link had been opened when messages were last sent.

@@ -26,7 +26,7 @@ extension Forwarder {
     {
         let wasToBackup = retry.request.isToBackup
         let isNew = retry.request.attempts <= 2
-        retry.request.isToBackup = false
+        if wasToBackup { retry.request.fallback = .none }
         guard outages.admitsWaiting(isNew: isNew, at: now) else { return false }
         guard !retry.request.failure.isOfChange else {
             outages.hasSlowReplies = true
@@ -35,7 +35,7 @@ extension Forwarder {
         if let failed, !wasToBackup, let place = backup(ofKeyIn: retry.text),
             table?.topology.members[place.owner].id == failed.pointee.member.id
         {
-            retry.request.isToBackup = true
+            retry.request.fallback = .backupNode
             retry.due = now
         }
         return true

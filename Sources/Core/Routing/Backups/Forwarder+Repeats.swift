@@ -35,7 +35,8 @@ extension Forwarder {
 
     /// Records a write that waits for an owner, and returns the latest time at which it may run.
     ///
-    /// A write that is delayed for longer could replace what its client has written after a timeout.
+    /// A write that is delayed for longer could replace what its client has written after a
+    /// timeout.
     @inline(never)
     mutating func prepare(
         chosenWrite request: inout PendingRequest, _ text: UnsafeRawBufferPointer,
@@ -76,7 +77,7 @@ extension Forwarder {
             outages.repeats.add(write, for: request)
         else { return false }
         var request = request
-        request.isRepeat = true
+        request.fallback = .repetition
         return keepForRetry(request, text, epoch: 0, failedOn: link, notBefore: end)
     }
 }

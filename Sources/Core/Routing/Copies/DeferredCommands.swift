@@ -115,6 +115,7 @@ struct DeferredCommands: ~Copyable {
     ///   - hash: The key's hash.
     ///   - deadline: The time after which the command must not run.
     ///   - writtenSince: The bound of the address at which the client asked.
+    ///   - receipt: The ID of the receipt that the command leaves, if any.
     ///   - shard: The key's shard, whose lock is held.
     /// - Returns: The ticket for ``expect(_:ticket:_:)``, or a refusal if too many commands are
     ///   waiting.

@@ -63,7 +63,7 @@ extension Forwarder {
         guard replies.connections.find(retry.request.connection) != nil else { return }
         var request = retry.request
         let backup = request.isToBackup ? backup(ofKeyIn: retry.text) : nil
-        request.isToBackup = backup != nil
+        if request.isToBackup && backup == nil { request.fallback = .none }
         guard isWanted(retry), let key = parser.key(of: retry.text),
             let link = backup.map({ findLink(to: $0.node) }) ?? findLink(toOwnerOf: key.span.bytes)
         else { return fail(retry.request, isKnown: true) }

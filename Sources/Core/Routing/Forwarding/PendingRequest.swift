@@ -54,10 +54,19 @@ struct PendingRequest: Sendable {
 
     /// True if the request is for one key, which the cluster backs up.
     var isChosen: Bool
-    /// True if the request goes to the key's backup node.
-    var isToBackup = false
-    /// True for a write of which an earlier attempt may have been executed.
-    var isRepeat = false
+    var fallback = Fallback.none
+
+    /// The way in which a request on a chosen key is sent after its owner has failed.
+    enum Fallback {
+        case none
+        /// The read goes to the key's backup node.
+        case backupNode
+        /// The write is sent again, although an earlier attempt may have been executed.
+        case repetition
+    }
+
+    var isToBackup: Bool { fallback == .backupNode }
+    var isRepeat: Bool { fallback == .repetition }
 
     /// The value of ``part`` for a request whose reply is not merged.
     static let noPart: Int32 = -1

@@ -133,10 +133,12 @@ extension LoopOutages {
 
 extension Forwarder {
     /// Returns true if a connection's write of a chosen key has been on its way since `time`.
+    ///
+    /// A `noreply` write does not count, because its client has not been waiting for it.
     fileprivate func hasChosenWrite(of connection: ConnectionNumber, since time: Instant) -> Bool {
         guard outages.hasBackups else { return false }
         func isWaiting(_ request: PendingRequest) -> Bool {
-            request.connection == connection && request.isChosen && request.failure.isOfChange
+            request.connection == connection && request.isChosen && request.failure == .error
                 && request.beganAt <= time
         }
         var isFound = waits.parked[.owner].contains { isWaiting($0.request) }

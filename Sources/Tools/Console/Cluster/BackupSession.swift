@@ -40,8 +40,9 @@ struct BackupAnswer: ClusterAnswer {
     let isCopied: Bool?
     let counts: [Count]?
 
-    /// True if nothing is left to send, even if some items did not fit.
-    var isDone: Bool { isCopied ?? isProtected }
+    /// True if nothing is left to send to another machine, even if some items did not fit.
+    var isDone: Bool { (isCopied ?? isProtected) && sharingOwner == nil }
+    var sharingOwner: Owner? { owners.first { $0.sharesMachine == true } }
 
     static let needsNode = "backups need a second node that owns keys"
 
@@ -158,6 +159,7 @@ public struct BackupSession {
 
     private static func lack(_ state: BackupAnswer) -> String {
         guard state.isMember else { return "this node has not joined the cluster yet" }
+        if let warning = state.sharingOwner?.warning { return warning }
         if state.isProtected { return "backed-up keys are still moving or being counted" }
         return state.owners.contains { $0.backupNode == nil }
             ? BackupAnswer.needsNode

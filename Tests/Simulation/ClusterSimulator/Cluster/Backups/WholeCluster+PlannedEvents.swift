@@ -1,7 +1,7 @@
 // A drill: no planned event lowers the protection.
 //
-// During the event, every acknowledged value must be in the memory of two nodes. One machine is then
-// killed, and no value may miss. Neither check asks the cluster what it considers protected.
+// During the event, every acknowledged value must be in the memory of two nodes. One machine is
+// then killed, and no value may miss. Neither check asks the cluster what it considers protected.
 import ControlPlane
 import Placement
 import Primitives
