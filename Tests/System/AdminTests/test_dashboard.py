@@ -90,7 +90,9 @@ def test_it_shows_the_flash_file(tmp_path: Path) -> None:
 def test_the_nodes_follow_the_banner(page: Page) -> None:
     parts = ["#health", "#nodes-title", "#hotkeys", "#charts", "#events"]
     tops = page.run(f"{parts}.map(part => document.querySelector(part).offsetTop)")
-    assert tops == sorted(tops) and tops[1] < 250
+    assert tops == sorted(tops)
+    # A passing warning makes the banner taller.
+    wait_until(lambda: page.run("document.querySelector('#nodes-title').offsetTop") < 250, "the nodes are in view")
 
 
 def test_the_chart_and_the_table_show_the_same_rate(trio: Cluster, page: Page) -> None:

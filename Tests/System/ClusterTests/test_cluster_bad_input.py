@@ -158,22 +158,23 @@ def test_a_full_disk_costs_a_node_its_vote_and_nobody_the_service(small_disk: Pa
         with Node(*flags, "--join", cluster.nodes[0].peer) as node:
             cluster.await_ring(4)
             (small_disk / "ballast").write_bytes(b"x" * 200_000)
-            with open(small_disk / "rest", "wb", buffering=0) as rest:
-                try:
-                    while True:
-                        rest.write(b"x" * 1024)
-                except OSError:
-                    pass
             # Each flush is an entry of the log: so many need another page.
             with cluster.nodes[0].connect() as connection:
 
                 def are_flushed() -> bool:
+                    # The node's trial write may have freed a page.
+                    with open(small_disk / "rest", "ab", buffering=0) as rest:
+                        try:
+                            while True:
+                                rest.write(b"x" * 1024)
+                        except OSError:
+                            pass
                     connection.send(b"flush_all\r\n" * 250)
                     return {connection.read_line() for _ in range(250)} == {b"OK"}
 
                 # Load can cause an election, which refuses some of the flushes.
                 wait_until(are_flushed, "250 flushes in a row succeed", timing.pick(idle=0, loaded=60))
-            wait_until(lambda: "keeps serving but cannot vote" in node.log(), "it says so")
+                wait_until(lambda: are_flushed() and "keeps serving but cannot vote" in node.log(), "it says so", 60)
             with node.connect() as connection:
                 assert connection.ask_line(b"set k 0 0 1\r\nx\r\n") == b"STORED"
             assert node.verb("raft")["has_disk"] is False

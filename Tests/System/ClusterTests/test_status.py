@@ -34,10 +34,14 @@ def await_health(node):
     wait_until(lambda: status(node)["level"] == "ok", lambda: f"no problem: {status(node)}", 90)
 
 
-def run_advice(node):
-    """Runs the first command that the screen advises, as it is printed."""
-    screen = run_kiln("status", "--server", node.name).stdout
-    advice = next(line.strip() for line in screen.splitlines() if line.strip().startswith("$ kiln "))
+def run_advice(node, verb):
+    """Runs the command with this verb that the screen advises, as it is printed."""
+
+    def printed():
+        screen = run_kiln("status", "--server", node.name).stdout
+        return next((line for line in screen.splitlines() if line.strip().startswith(f"$ kiln {verb}")), None)
+
+    advice = wait_until(printed, f"the screen advises {verb}", 60)
     result = run_kiln(*shlex.split(advice)[2:])
     assert result.returncode == 0, result.stderr
     return result.stdout
@@ -49,7 +53,8 @@ def test_a_healthy_cache_gets_no_warning(flags):
         assert status(alone)["verdict"] == "The node is serving." and status(alone)["level"] == "ok"
         for node in cluster.nodes:
             await_health(node)
-        assert run_kiln("status", "--server", cluster.nodes[0].name).stdout.startswith("OK: All 3 nodes are serving.\n")
+        words = ("status", "--server", cluster.nodes[0].name)
+        wait_until(lambda: run_kiln(*words).stdout.startswith("OK: All 3 nodes are serving.\n"), "it says OK", 90)
 
 
 def test_the_advice_cures_a_pause_a_dead_node_and_unprotected_keys(monkeypatch):
@@ -58,15 +63,15 @@ def test_the_advice_cures_a_pause_a_dead_node_and_unprotected_keys(monkeypatch):
         node = cluster.nodes[0]
         node.verb("rebalance pause")
         await_problem(node, "resilience", "paused")
-        run_advice(node)
+        run_advice(node, "rebalance")
         await_health(node)
         cluster.nodes[3].kill()
         wait_until(lambda: await_problem(node, "serving", "3 of 4")["command"] == "kiln forget n3", "it is dead")
-        run_advice(node)
+        run_advice(node, "forget")
         await_health(node)
         read_until(cluster, unknown_hash, routing="by-key")
         await_problem(node, "freshness", "stale values")
-        run_advice(node)
+        run_advice(node, "after-outage")
         await_health(node)
 
 

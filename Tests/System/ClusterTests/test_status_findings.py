@@ -52,6 +52,8 @@ def test_writes_that_another_node_has_no_memory_for() -> None:
             send(cluster, lambda _: 0, f"ms %s 4000\r\n{'x' * 4000}\r\n", keys)
 
         await_finding(cluster.nodes[1], "warning serving", "writes were refused on n0", "-M", meanwhile=fill)
+        await_finding(cluster.nodes[1], "ok serving")
+        await_finding(cluster.nodes[1], "warning capacity: Memory is full on n0")
 
 
 @pytest.mark.parametrize("how", ["kill", "terminate"])

@@ -40,6 +40,15 @@ import Testing
         for writes in innocent { #expect(!writes.areFound(at: Self.start)) }
     }
 
+    @Test func twoMachinesThatKeepWritingTheTimeAreNot() {
+        var writes = DuplicateWrites()
+        for step: UInt64 in 0..<400 {
+            let write = DuplicateWrites.Write(key: 7, value: step / 20, entry: NodeID(1 + step % 2))
+            writes.record(write, at: Self.start + .milliseconds(Int64(step) * 50))
+        }
+        #expect(!writes.areFound(at: Self.start))
+    }
+
     @Test func theSampleAdaptsToTheRateOfWrites() {
         var writes = DuplicateWrites()
         for key in 0..<UInt64(DuplicateWrites.rateLimit) {

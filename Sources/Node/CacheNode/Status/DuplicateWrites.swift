@@ -75,6 +75,9 @@ struct DuplicateWrites {
         } else if round.first.value != write.value {
             if round.isDuplicated { (next.streak, next.pair) = (round.streak, round.pair) }
             slots[place] = next
+        } else if round.first.entry == write.entry, now - round.time < .seconds(1) {
+            // Several machines that keep writing the current second also agree on each value.
+            slots[place]?.streak = 0
         } else if round.first.isOverwrite, !round.isDuplicated, round.first.entry != write.entry,
             now - round.time <= Self.copyDelay
         {

@@ -28,6 +28,9 @@ final class HealthRecord: Sendable {
         changeDuplicates { $0.record(write, at: now) }
     }
 
+    /// True if memory is as full as when a write was last refused.
+    var isStillFull: Bool { outcomes.withLock { $0.bytesAtRefusal != nil } }
+
     func hasDuplicateWrites(at now: Instant) -> Bool {
         duplicates.withLock { $0.areFound(at: now) }
     }
@@ -60,12 +63,14 @@ extension NodeShared {
         totals.refused = Int(clamping: total(.refusedKeys))
         totals.unanswered = Int(clamping: total(.unansweredKeys))
         totals.soft = cluster?.outages.use { Int(clamping: $0.earlyAnswers + $0.lateAnswers) } ?? 0
+        var liveBytes = 0
         for summary in summaries {
+            liveBytes += summary.value.statistics.store.liveBytes
             let commands = summary.value.statistics.commands
             totals.withoutMemory += Int(clamping: commands.storeNoMemory)
             totals.writes += Int(clamping: commands.cmdSet &+ commands.storeNoMemory)
         }
-        health.outcomes.withLock { $0.record(totals, at: now) }
+        health.outcomes.withLock { $0.record(totals, liveBytes: liveBytes, at: now) }
         health.changeDuplicates { $0.endSecond() }
     }
 

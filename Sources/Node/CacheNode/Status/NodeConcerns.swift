@@ -21,6 +21,7 @@ struct NodeConcerns: OptionSet, Sendable {
     static let failingDisk = Self(rawValue: 256)
     static let noLease = Self(rawValue: 512)
     static let duplicateWrites = Self(rawValue: 1_024)
+    static let fullMemory = Self(rawValue: 16_384)
     // These three describe how clients connect, and are no problems by themselves.
     static let remoteClients = Self(rawValue: 2_048)
     static let plainClients = Self(rawValue: 4_096)
@@ -36,6 +37,7 @@ extension NodeConcerns {
         self = []
         let evictions = shared.summaries.reduce(0) { $0 + $1.value.youngEvictions.count }
         if evictions >= Self.youngEvictionLimit { insert(.evictsYoungItems) }
+        if !shared.configuration.evicts, shared.health.isStillFull { insert(.fullMemory) }
         if connections * 20 >= shared.live.connectionLimit.load(ordering: .relaxed) * 19 {
             insert(.connectionLimit)
         }

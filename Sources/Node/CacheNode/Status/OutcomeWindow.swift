@@ -8,11 +8,15 @@ struct OutcomeWindow {
     static let seconds: Int64 = 10
 
     private var totals = RequestOutcomes()
+    /// The stored bytes when a write was last refused; nil once they have changed by 5 %.
+    private(set) var bytesAtRefusal: Int?
     /// The totals before each recent increase, oldest first.
     private var steps: [(time: Instant, before: RequestOutcomes)] = []
 
     /// Records the counts since the node started; call this about once a second.
-    mutating func record(_ totals: RequestOutcomes, at now: Instant) {
+    mutating func record(_ totals: RequestOutcomes, liveBytes: Int = 0, at now: Instant) {
+        if totals.withoutMemory > self.totals.withoutMemory { bytesAtRefusal = liveBytes }
+        if let bytes = bytesAtRefusal, abs(liveBytes - bytes) * 20 >= bytes { bytesAtRefusal = nil }
         guard totals != self.totals else { return }
         steps.removeAll { now - $0.time >= .seconds(Self.seconds) }
         steps.append((now, self.totals))

@@ -50,6 +50,9 @@ extension StatusFacts {
             + warn(
                 of: .evictsYoungItems, "Items in use are being evicted on",
                 "They were used within five minutes. \(cureForEvictions)", run: "usage")
+            + warn(
+                of: .fullMemory, "Memory is full on",
+                "With -M, new items are refused. Raise -m, or delete items.", run: "usage")
             + flashProblems
         guard checks.isEmpty else { return checks }
         let used = nodes.compactMap(\.load).map {

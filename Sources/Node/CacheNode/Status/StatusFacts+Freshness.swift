@@ -12,7 +12,7 @@ extension StatusFacts {
                     "Both copies change one item, so the later one can undo a newer write or lock."
                         + " In php.ini, set memcache.session_redundancy=1, memcache.redundancy=1"
                         + " and memcached.sess_number_of_replicas=0. Elsewhere, turn replicas"
-                        + " off. That loses nothing: only `kiln backup` keeps a second copy. This"
+                        + " off. Keep failover on. Only `kiln backup` keeps a second copy. This"
                         + " warning ends ten minutes after the last such write."))
         }
         if let risk = cluster?.problems.staleRisk { checks.append(Self.check(of: risk)) }

@@ -57,9 +57,13 @@ extension StatusFacts {
                     : "Only \(able.count) of \(count.voters) voters run and have a working disk."
             )
         }
-        let groups = topology.machines.map { $0.filter { able.contains($0.id) } }
+        // Nodes on one host may have been given different zones.
+        let servers = topology.members.filter { !$0.isNear }
+        let hosts = Dictionary(grouping: servers, by: \.peer.host).sorted { $0.key < $1.key }
+        let groups = (topology.machines + (hosts.count > 1 ? hosts.map(\.value) : []))
+            .map { $0.filter { able.contains($0.id) } }
         guard let voters = groups.first(where: { $0.count > spare }) else { return nil }
-        let unit = Self.unit(of: topology)
+        let unit = Set(voters.map(\.peer.host)).count > 1 ? "zone" : "machine"
         return .warning(
             "The loss of one \(unit) would stop the cluster.",
             "The voters \(Self.list(voters.map(\.name))) share it. Spread the nodes over three"

@@ -28,6 +28,8 @@ public struct Demo {
         try Terminal.write("Starting three nodes. Watch them in a browser or another terminal:\n")
         for number in 1...3 { try cluster.start(number) }
         try cluster.awaitRing(of: 3, asking: 1)
+        // A read can miss in the moment in which a hand-off moves its key.
+        try cluster.awaitBalance(asking: 3)
         try sayWhereToLook(asking: 2)
         let greeting = "hello from kiln"
         try cluster.show(["set", "greeting", greeting], asking: 1, isQuiet: true)
