@@ -2,6 +2,8 @@
 
 import threading
 
+import pytest
+
 from blackbox.cluster import Cluster, Node, run_kiln
 from blackbox.waiting import wait_until
 from test_backups import SESSIONS, backup, fill, keys_of, missing, protect
@@ -40,7 +42,9 @@ def test_items_that_the_backup_node_refuses_are_not_protected():
         wait_until(lambda: node.verb("backup")["is_protected"], "the smaller value has a copy")
 
 
-def test_restarts_in_place_send_no_item_again(timing):
+# On a busy machine a restart may take over 2 s, and then counts as a crash.
+@pytest.mark.timed
+def test_restarts_in_place_send_no_item_again():
     with Cluster([1, 1, 1], "--backup", "session:*", threads=2) as cluster:
         node = cluster.nodes[0]
         fill(node, SESSIONS)
@@ -58,9 +62,7 @@ def test_restarts_in_place_send_no_item_again(timing):
         watcher.join()
         assert result.returncode == 0, result.stderr
         protect(node)
-        # On a busy machine a restart may take over 2 s, and then counts as a crash.
-        if timing.is_idle:
-            assert shares == {1}
-            assert [one.statistics("cluster")["cluster_backups_sent"] for one in cluster.nodes] == ["0"] * 3
+        assert shares == {1}
+        assert [one.statistics("cluster")["cluster_backups_sent"] for one in cluster.nodes] == ["0"] * 3
         cluster.nodes[1].kill()
         assert missing(node, SESSIONS) == []

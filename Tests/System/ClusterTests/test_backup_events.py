@@ -17,6 +17,9 @@ from blackbox.waiting import wait_until
 from test_backups import protect
 from test_crossings import SWITCHES, read_by_hash
 
+# On a busy machine a node can stall, which would be a second failure.
+pytestmark = pytest.mark.timed
+
 EVENTS = ["join", "drain", "stop", "return", "crossing", "restart"]
 KEYS = [b"session:%d" % number for number in range(2_000)]
 
@@ -70,8 +73,6 @@ def begin(event, cluster, subject, entry):
         wait_until(lambda: read_by_hash(cluster, len(cluster.nodes)) or epoch(entry) > before, "a crossing", 180)
 
 
-# On a busy machine a node can stall, which would be a second failure.
-@pytest.mark.timed
 @pytest.mark.parametrize("seed", range(102), ids=lambda seed: f"{EVENTS[seed % 6]}-{seed}")
 def test_a_machine_is_killed_during_a_planned_event(seed, monkeypatch):
     draw = random.Random(seed)
@@ -121,7 +122,7 @@ def test_a_machine_is_killed_during_a_planned_event(seed, monkeypatch):
 
 
 @pytest.mark.parametrize("fault", ["kill", "pause", "cut"])
-def test_increments_through_a_near_node_count_once(fault, apart, timing, monkeypatch, tmp_path):
+def test_increments_through_a_near_node_count_once(fault, apart, monkeypatch, tmp_path):
     monkeypatch.setenv(SWITCHES, "forgive-at-once")
     cluster = apart(3, "--backup", "rate:*", *LOOPBACK)
     flags = ["--weight", "0", "-s", str(tmp_path / "near.sock"), "-p", "11211", "--join", cluster.nodes[0].peer]
@@ -136,7 +137,7 @@ def test_increments_through_a_near_node_count_once(fault, apart, timing, monkeyp
             wait_until(is_ready, f"{count} owners have their backups", 60)
 
         await_owners(3)
-        clients = [near.connect(timing.pick(idle=4, loaded=20)) for _ in range(12)]
+        clients = [near.connect(timeout=4) for _ in range(12)]
         counted = [0] * len(clients)
 
         def increment(number):
@@ -144,8 +145,8 @@ def test_increments_through_a_near_node_count_once(fault, apart, timing, monkeyp
             assert clients[number].ask_line(b"incr rate:%d 1\r\n" % number) == b"%d" % counted[number]
 
         assert {client.set(b"rate:%d" % number, b"0") for number, client in enumerate(clients)} == {b"STORED"}
-        for turn in range(timing.pick(idle=20, loaded=1)):
-            number = turn % 3 if timing.is_idle else (cluster.leader() + 1) % 3
+        for turn in range(20):
+            number = turn % 3
             with repeating(increment, len(clients)):
                 goal = max(counted) + 3
                 wait_until(lambda goal=goal: max(counted) > goal, "the counters run")
