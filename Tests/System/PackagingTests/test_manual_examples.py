@@ -15,11 +15,12 @@ import pytest
 from blackbox.servers import REPOSITORY, kiln_binary
 
 #: Stands for the seconds that a reader takes after starting the nodes.
-READY = """
+READY = """(
+export KILN_SERVER=127.0.0.1:11311
 until [ "$(kiln members | grep -cE 'alive +yes .* yes')" = 3 ]; do sleep 0.1; done
 until kiln rebalance -o json | grep -q '"remaining_share":0,'; do sleep 0.1; done
 until kiln delete greeting | grep -q greeting; do sleep 0.1; done
-"""
+)"""
 
 
 def blocks(page: str, kind: str = "sh") -> list[str]:
@@ -48,7 +49,11 @@ def test_the_readme_and_the_pages_for_users(tmp_path: Path) -> None:
     report.write_text('#!/bin/sh\necho "holding $KILN_LOCK with token $KILN_FENCING_TOKEN"\n')
     report.chmod(0o755)
     pages = [block for name in ("hot-keys", "locks", "prefixes") for block in blocks(f"docs/using/{name}.md")]
+    # The reader may have a memcached on its usual port, and wants no log lines in the terminal.
+    assert "11211" not in cluster + commands + client
+    cluster = f"{{ {cluster} }} &> terminal"
     output = run(tmp_path, cluster, READY, commands, shlex.join([sys.executable, "-c", client]), *pages)
+    assert (tmp_path / "terminal").read_text() == ""
     assert re.search(r"(?m)^greeting .* hello$", output), output
     assert "b'hello'" in output
     assert re.search(r"holding nightly-report with token \d+", output), output
@@ -63,7 +68,7 @@ def test_getting_started(tmp_path: Path) -> None:
     output = run(tmp_path, cluster, READY, *steps, failure)
     assert re.search(r"(?m)^greeting .* hello$", output), output
     assert "promote" in output
-    assert "127.0.0.1:11213 is dead" in output
+    assert "127.0.0.1:11313 is dead" in output
 
 
 @pytest.mark.parametrize("way", ["A server list", "A load balancer", "Near nodes"])

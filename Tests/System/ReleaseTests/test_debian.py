@@ -102,6 +102,7 @@ def test_the_readmes_first_screen_works_as_written(debian: Debian, tmp_path: Pat
     assert len(cluster.splitlines()) == 3
     # A reader needs longer to the second block than three nodes to share the keys.
     ready = """
+export KILN_SERVER=127.0.0.1:11311
 until [ $(kiln members 2>/dev/null | grep -c 'alive *yes') = 3 ]; do sleep 0.1; done
 until kiln rebalance | grep -q 'yet to move *0.0 %'; do sleep 0.1; done
 """
