@@ -117,8 +117,8 @@ def test_a_near_reader(release):
         assert re.search(r"\b3$", release.run(pod), re.MULTILINE)
 
 
-def manual_example(mark):
-    blocks = re.findall(r"```yaml\n(.*?)```", (REPOSITORY / "docs/operating/kubernetes.md").read_text(), re.DOTALL)
+def manual_example(mark, page="docs/operating/kubernetes.md"):
+    blocks = re.findall(r"```yaml\n(.*?)```", (REPOSITORY / page).read_text(), re.DOTALL)
     return yaml.safe_load(next(block for block in blocks if mark in block))
 
 
@@ -142,5 +142,5 @@ def test_upgrade_from_the_previous_manifests(kubernetes, authority):
     kubernetes.apply([*secrets, *yaml.safe_load_all(Path(__file__).with_name("manifests-c88f4cf.yaml").read_text())])
     kubernetes.wait_until_balanced()
     with play(kubernetes, "upgrade from the previous manifests"):
-        kubernetes.upgrade(manual_example("kiln-nodes"))
+        kubernetes.upgrade(manual_example("kiln-nodes", "CHANGELOG.md"))
     assert kubernetes.stops == 3

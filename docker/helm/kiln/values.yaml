@@ -1,4 +1,4 @@
-# docs/operating/kubernetes.md explains these values.
+# docs/operating/kubernetes.md has further notes on these values.
 
 # Built with `docker build -f docker/Dockerfile`.
 image: kiln:latest
