@@ -199,7 +199,7 @@ let package = Package(
             dependencies: [
                 "Admin", "CacheNode", "NodeControl", "NodeTransport", "NodeViews", "LoadGenerator",
                 "Console", "HotKeys", "Placement", "Routing", "TLS", "TextFiles", "CLinux",
-                "Migration", "Primitives", "ToolClient", argumentParser,
+                "Migration", "Primitives", "ToolClient", "COpenSSL", argumentParser,
                 logging,
             ], path: "Sources/Tools/kiln", swiftSettings: strict + unoptimised),
         // Benchmarks

@@ -20,8 +20,8 @@ struct Kiln: ParsableCommand {
             CommandGroup(
                 name: "Server",
                 subcommands: [
-                    ServeCommand.self, NearCommand.self, DemoCommand.self, ConfigCommand.self,
-                    AuthCommand.self, HealthCommand.self, RestartCommand.self,
+                    InitCommand.self, ServeCommand.self, NearCommand.self, DemoCommand.self,
+                    ConfigCommand.self, AuthCommand.self, HealthCommand.self, RestartCommand.self,
                 ]),
             CommandGroup(
                 name: "Key",

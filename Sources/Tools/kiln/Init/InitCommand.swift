@@ -1,0 +1,161 @@
+import ArgumentParser
+import Console
+import Placement
+
+/// `kiln init`: writes the settings and secrets of a cluster's machines.
+struct InitCommand: ParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "init",
+        abstract: "Write the settings and secrets for each machine of a cluster.",
+        discussion: """
+            kiln init cache1 cache2 cache3
+
+            Writes a folder for each node and one for application machines, and prints the \
+            commands that install them. It contacts no machine and never overwrites a file. By \
+            default the cluster has a key, accounts and TLS, and applications use near nodes.
+            """)
+
+    @Argument(
+        help: ArgumentHelp(
+            "The cache machines, each as NAME, ADDRESS or NAME=ADDRESS. Without an IP address, a"
+                + " node listens on all IPv4 interfaces.", valueName: "node"))
+    var nodes: [String] = []
+
+    @Flag(help: "Clients need no login or TLS, as with memcached. Give each node's IP address.")
+    var trustedNetwork = false
+
+    @Flag(help: "Clients list all nodes, instead of using near nodes.")
+    var serverList = false
+
+    @Option(
+        help: ArgumentHelp(
+            "Clients connect to a load balancer with this name or address, instead of using near"
+                + " nodes. May be repeated.", valueName: "host"))
+    var balancer: [String] = []
+
+    @Option(
+        name: [.customShort("m"), .long],
+        help: ArgumentHelp(
+            "Memory for items on each node, in MiB. (default: \(ClusterPlan.defaultMebibytes);"
+                + " with --add, that of the first nodes)", valueName: "mebibytes"))
+    var memory: String?
+
+    @Option(
+        help: ArgumentHelp(
+            "Keep the keys with this prefix through the loss of one machine. May be repeated up"
+                + " to \(BackupList.limit) times.", valueName: "prefix*"))
+    var backup: [String] = []
+
+    @OptionGroup var keyOptions: KeyOptions
+
+    @Flag(help: "Write folders for more nodes of the cluster in --directory.")
+    var add = false
+
+    @Flag(help: "Write a new certificate for each node of the cluster in --directory.")
+    var renew = false
+
+    @Option(help: ArgumentHelp("The directory for the folders.", valueName: "path"))
+    var directory = "kiln-cluster"
+
+    func validate() throws {
+        guard !(add && renew) else { throw ValidationError("give either --add or --renew") }
+        guard !serverList || balancer.isEmpty else {
+            throw ValidationError("give either --server-list or --balancer")
+        }
+        let hasChoices = trustedNetwork || serverList || !balancer.isEmpty || !backup.isEmpty
+        guard !renew || !hasChoices && nodes.isEmpty && memory == nil else {
+            throw ValidationError("--renew covers all nodes, and takes only --directory")
+        }
+        guard !add || !hasChoices else {
+            throw ValidationError(
+                "--add keeps the cluster's choices, and takes only --memory and --directory")
+        }
+        guard renew || !nodes.isEmpty else {
+            let example = add ? "--add cache4" : "cache1 cache2 cache3"
+            throw ValidationError("name the machines, as in `kiln init \(example)`")
+        }
+        guard add || nodes.count <= ClusterPlan.founderLimit else {
+            throw ValidationError(
+                "a cluster starts with at most \(ClusterPlan.founderLimit) nodes: --add the rest"
+            )
+        }
+        guard !directory.isEmpty else { throw ValidationError("--directory must not be empty") }
+    }
+
+    func run() throws {
+        let lines: [String]
+        do {
+            lines = try renew ? renewCertificates() : add ? addNodes() : createCluster()
+        } catch let error as InvalidValue {
+            throw ValidationError(error.reason)
+        } catch let error as InitError {
+            printError("kiln: \(error)")
+            throw ExitCode(error.exitCode)
+        }
+        try reporting { () throws(ConsoleError) in
+            try Terminal.write(lines.joined(separator: "\n") + "\n")
+        }
+    }
+
+    private var output: ClusterDirectory {
+        var path = directory
+        while path.count > 1, path.last == "/" { path.removeLast() }
+        // In the printed commands, scp would take such a path for an option or a remote file.
+        let isAmbiguous = path.first == "-" || path.prefix { $0 != "/" }.contains(":")
+        return ClusterDirectory(path: isAmbiguous ? "./\(path)" : path)
+    }
+
+    private func createCluster() throws -> [String] {
+        var plan = ClusterPlan()
+        plan.nodes = try nodes.map { try PlannedNode($0) }
+        plan.clients = serverList ? .serverList : balancer.isEmpty ? .nearNodes : .balancer
+        plan.balancers = try balancer.map { try HostName($0) }
+        plan.isTrusted = trustedNetwork
+        plan.backups = try backedUpPrefixes()
+        if let memory { plan.mebibytes = try ClusterPlan.mebibytes(memory) }
+        try plan.validate()
+        try output.create(plan)
+        return NextSteps(directory: output, plan: plan).afterCreating
+    }
+
+    private func addNodes() throws -> [String] {
+        let added = try nodes.map { try PlannedNode($0) }
+        var plan = try output.readPlan()
+        plan.nodes += added
+        if let memory { plan.mebibytes = try ClusterPlan.mebibytes(memory) }
+        try plan.validate()
+        try output.add(added, plan)
+        return NextSteps(directory: output, plan: plan).afterAdding(added)
+    }
+
+    private func renewCertificates() throws -> [String] {
+        let plan = try output.readPlan()
+        guard !plan.isTrusted else {
+            throw ValidationError("a cluster on a trusted network has no certificates to renew")
+        }
+        try output.renew(plan)
+        return NextSteps(directory: output, plan: plan).afterRenewing
+    }
+
+    private func backedUpPrefixes() throws -> [[UInt8]] {
+        guard backup.count <= BackupList.limit else {
+            throw ValidationError(
+                "--backup is given \(backup.count) times; the limit is \(BackupList.limit)")
+        }
+        return try backup.map { pattern in
+            guard pattern.hasSuffix("*") else {
+                throw ValidationError("--backup takes a prefix followed by *, such as 'session:*'")
+            }
+            guard pattern != "*" else {
+                throw ValidationError(
+                    "\(BackupCommand.costOfAllKeys): if you mean it, run `kiln backup '*' --force`"
+                        + " once the cluster is up")
+            }
+            let prefix = try keyOptions.bytes(of: keyOptions.prefix(in: pattern))
+            guard prefix.count <= BackupList.prefixLimit else {
+                throw ValidationError("a prefix has at most \(BackupList.prefixLimit) bytes")
+            }
+            return prefix
+        }
+    }
+}
