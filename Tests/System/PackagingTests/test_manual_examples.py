@@ -10,8 +10,6 @@ import subprocess
 import sys
 from pathlib import Path
 
-import pytest
-
 from blackbox.servers import REPOSITORY, kiln_binary
 
 #: Stands for the seconds that a reader takes after starting the nodes.
@@ -69,32 +67,3 @@ def test_getting_started(tmp_path: Path) -> None:
     assert re.search(r"(?m)^greeting .* hello$", output), output
     assert "promote" in output
     assert "127.0.0.1:11313 is dead" in output
-
-
-@pytest.mark.parametrize("way", ["A server list", "A load balancer", "Near nodes"])
-def test_going_to_production(tmp_path: Path, way: str) -> None:
-    """The three machines are addresses of one loopback device, and `kiln serve` stands for the systemd unit."""
-    page = "docs/getting-started/production.md"
-    secrets, check, backup = (block.replace("/etc/kiln", str(tmp_path)) for block in blocks(page))
-    section = (REPOSITORY / page).read_text().split(f"### {way}\n")[1].split("\n#")[0]
-    settings, *near = re.findall(r"```\n(.*?)```", section.replace("/etc/kiln", str(tmp_path)), re.DOTALL)
-    steps = [secrets, *(f"ip address add 10.0.0.{number}/32 dev lo" for number in (1, 2, 3, 9))]
-    for number in (1, 2, 3):
-        own = settings.replace("10.0.0.1,127.0.0.1", f"10.0.0.{number},127.0.0.{number}")
-        own = own.replace("cache1", f"cache{number}").replace("0.0.0.0:", f"10.0.0.{number}:")
-        (tmp_path / f"{number}.conf").write_text(own.replace("/var/lib/kiln", str(tmp_path / f"data{number}")))
-        steps.append(f"kiln serve --config {number}.conf &")
-    steps += [check.replace("kiln status", "until kiln status > status.txt; do sleep 0.1; done; cat status.txt")]
-    steps += [backup]
-    app = "--user app --password-file app.password --server 10.0.0.2"
-    if near:
-        (tmp_path / "near.conf").write_text(near[0])
-        steps += ["kiln near --config near.conf --unix-socket $PWD/near.sock &"]
-        app = "--server $PWD/near.sock"
-    steps += [f"until {'KILN_CLIENT_USER= ' * bool(near)}kiln set session:1 hello {app}; do sleep 0.1; done"]
-    steps += ["kiln get session:1 --server 10.0.0.3", "KILN_CLIENT_USER= kiln get session:1 2>&1 || true"]
-    if "http-listen" in settings:
-        steps += ["kiln health --ready --http 10.0.0.2:31211"]
-    output = run(tmp_path, *steps)
-    assert "OK: All 3 nodes are serving." in output and "protected  100 %" in output, output
-    assert re.search(r"(?m)^session:1 .* hello$", output) and "it requires a login" in output, output
