@@ -127,6 +127,41 @@ dpkg --remove kiln
 [[ ! -e $socket ]]
 """
 
+INIT = r"""
+eventually() { for _ in {1..100}; do "$@" && return; sleep 0.2; done; false; }
+application() { setpriv --reuid www-data --regid www-data --init-groups kiln "$@" --server /run/kiln/near.sock; }
+admin() (. kiln-cluster/admin/env && kiln "$@")
+days_left() { { admin status || true; } | grep "certificate expires in $1 days"; }
+
+dpkg -i /root/new.deb
+ip address add 10.0.0.1/32 dev lo
+cd /root
+kiln init cache1=10.0.0.1 --memory 64
+
+# A node that runs with the package's settings is replaced only on request.
+systemctl start kiln
+if kiln-cluster/cache1/install; then false; fi
+kiln-cluster/cache1/install --replace
+kiln-cluster/app/install www-data
+systemctl is-enabled kiln
+systemctl is-enabled kiln-near
+eventually application set item kept
+
+first=$(pid kiln)
+date --set '+10 days'
+eventually days_left 354
+kiln init --renew
+kiln-cluster/cache1/install --certificate
+eventually days_left 364
+[[ $(pid kiln) == "$first" ]]
+eventually admin get item
+
+echo 'conn-limit = 500' >>kiln-cluster/cache1/kiln.conf
+kiln-cluster/cache1/install --replace
+[[ $(pid kiln) != "$first" ]]
+eventually admin get item
+"""
+
 
 def kernel(folder: Path) -> Path:
     """Unpacks Debian's kernel for virtual machines, which needs no modules for an NVMe disk."""
@@ -169,4 +204,10 @@ def test_the_near_socket_is_open_exactly_while_the_node_runs_or_restarts(
 ) -> None:
     shutil.copy(package, debian.root / "root/new.deb")
     console = boot(debian.root, tmp_path, NEAR_SOCKET)
+    assert "check has passed" in console, console[-8000:]
+
+
+def test_the_folders_of_kiln_init_start_both_services(debian: Debian, package: Path, tmp_path: Path) -> None:
+    shutil.copy(package, debian.root / "root/new.deb")
+    console = boot(debian.root, tmp_path, INIT)
     assert "check has passed" in console, console[-8000:]
