@@ -25,9 +25,13 @@ import Testing
     private static func look(
         _ names: [String], ended: Int = 0, buckets: Int = 1, of allBuckets: Int = 1, items: Int
     ) -> ShardScan {
-        ShardScan(
-            found: names.map { (bytes($0), 100, 0) }, met: names.count + ended, buckets: buckets,
+        var scan = ShardScan(
+            met: names.count + ended, buckets: buckets,
             allBuckets: allBuckets, allItems: items)
+        for name in names {
+            bytes(name).withUnsafeBytes { scan.add($0, bytes: 100, flashBytes: 0) }
+        }
+        return scan
     }
 
     private static func text(_ usage: CoherenceMessage.PrefixUsage) -> String {
@@ -124,7 +128,7 @@ import Testing
     func limitsParts() {
         var sum = UsageSum(under: [], delimiter: Self.colon)
         for number in 0..<1_000 {
-            sum.add(Self.bytes("\(number):")) { $0.bytes += Double(number) }
+            sum.add(Self.bytes("\(number):")[...]) { $0.bytes += Double(number) }
         }
         let rows = sum.rows
         #expect(rows.count == CoherenceMessage.accountPrefixLimit)

@@ -103,10 +103,10 @@ struct LoopSampling: ~Copyable {
         if let table = shared.cluster?.table.withLock({ $0 })?.gate.table {
             // Copies of other nodes' items are left out, except for backups.
             look.keep { key in
-                let hash = KeyHash(of: key.span.bytes)
-                if table.isOwn(table.route(key.span.bytes, hash)) { return true }
+                let hash = KeyHash(of: key.bytes)
+                if table.isOwn(table.route(key.bytes, hash)) { return true }
                 guard let own = table.ownIndex else { return false }
-                return table.backup(of: key.span.bytes, hash)?.role(
+                return table.backup(of: key.bytes, hash)?.role(
                     of: table.topology.members[own].id) != nil
             }
         }

@@ -13,9 +13,11 @@ package struct ShardScan: Sendable {
     static let start = ShardCursor(samplingEvery: 1, bucketsPerStep: bucketLimit)
 
     /// An item's key, and its sizes in memory and on flash.
-    typealias Found = (key: [UInt8], bytes: Int, flashBytes: Int)
+    typealias Found = (key: ArraySlice<UInt8>, bytes: Int, flashBytes: Int)
 
-    private(set) var found: [Found] = []
+    /// All keys in a row, which saves an allocation for each.
+    private(set) var keys: [UInt8] = []
+    private(set) var found: [(key: Range<Int>, bytes: Int, flashBytes: Int)] = []
     /// The number of items visited, including expired and flushed items.
     private(set) var met = 0
     /// The number of buckets scanned.
@@ -36,20 +38,30 @@ extension ShardScan {
         self.init(allBuckets: store.bucketCount, allItems: store.statistics.items)
         var cursor = cursor
         var items: [Item] = []
+        items.reserveCapacity(min(allItems, Self.itemLimit))
         (buckets, met) = store.visit(&cursor, at: now) { item in
             items.append(item)
             return items.count < Self.itemLimit
         }
+        keys.reserveCapacity(items.reduce(0) { $0 + $1.keyBytes.count })
+        found.reserveCapacity(items.count)
         for item in items {
             let flashBytes = item.flashValue?.place.count ?? 0
-            found.append((Array(item.keyBytes), store.bytes(of: item), flashBytes))
+            add(item.keyBytes, bytes: store.bytes(of: item), flashBytes: flashBytes)
         }
         next = cursor.isFinished ? Self.start : cursor
     }
 
+    mutating func add(_ key: UnsafeRawBufferPointer, bytes: Int, flashBytes: Int) {
+        found.append((keys.count..<keys.count + key.count, bytes, flashBytes))
+        keys.append(contentsOf: key)
+    }
+
     /// Leaves the items with other keys out of the estimates.
-    package mutating func keep(where isCounted: ([UInt8]) -> Bool) {
-        found.removeAll { !isCounted($0.key) }
+    package mutating func keep(where isCounted: (UnsafeRawBufferPointer) -> Bool) {
+        keys.withUnsafeBytes { keys in
+            found.removeAll { !isCounted(UnsafeRawBufferPointer(rebasing: keys[$0.key])) }
+        }
     }
 }
 
@@ -59,6 +71,8 @@ struct ShardSample: Sendable {
     private static let longestAge: Int64 = 30_000_000_000
 
     private var looks: [(at: Int64, look: ShardScan)] = []
+    /// The sums over all scans.
+    private var total = (buckets: 0, found: 0, met: 0)
 
     /// The position at which the next scan starts.
     var next: ShardCursor { looks.last?.look.next ?? ShardScan.start }
@@ -71,25 +85,30 @@ struct ShardSample: Sendable {
     ///   - now: The time of the scan.
     mutating func add(_ look: ShardScan, limit: Int, at now: Instant) {
         looks.append((now.nanoseconds, look))
+        count(look, times: 1)
         while looks.count > 1,
             // Keep at most one pass over the shard, so that no bucket counts twice.
-            sum(\.buckets) > look.allBuckets || sum(\.found.count) > limit
+            total.buckets > look.allBuckets || total.found > limit
                 || looks[0].at < now.nanoseconds - Self.longestAge
         {
-            looks.removeFirst()
+            count(looks.removeFirst().look, times: -1)
         }
     }
 
-    private func sum(_ count: (ShardScan) -> Int) -> Int {
-        looks.reduce(0) { $0 + count($1.look) }
+    private mutating func count(_ look: ShardScan, times: Int) {
+        total.buckets += times * look.buckets
+        total.found += times * look.found.count
+        total.met += times * look.met
     }
 
     /// Calls `body` with each sampled item and the number of items that it represents.
     func forEach(_ body: (_ item: ShardScan.Found, _ weight: Double) -> Void) {
-        let met = sum(\.met)
-        guard met > 0, let items = looks.last?.look.allItems else { return }
+        guard total.met > 0, let items = looks.last?.look.allItems else { return }
+        let weight = Double(items) / Double(total.met)
         for (_, look) in looks {
-            for item in look.found { body(item, Double(items) / Double(met)) }
+            for item in look.found {
+                body((look.keys[item.key], item.bytes, item.flashBytes), weight)
+            }
         }
     }
 }

@@ -131,8 +131,8 @@ package final class UsageBoard: Sendable {
             }
         }
         let (hits, evictions) = traffic.withLock { ($0.hits, $0.evictions) }
-        hits.forEach(at: now) { key, rate in sum.add(key) { $0.hits += rate } }
-        evictions.forEach(at: now) { key, rate in sum.add(key) { $0.evictions += rate } }
+        hits.forEach(at: now) { key, rate in sum.add(key[...]) { $0.hits += rate } }
+        evictions.forEach(at: now) { key, rate in sum.add(key[...]) { $0.evictions += rate } }
         return sum
     }
 }

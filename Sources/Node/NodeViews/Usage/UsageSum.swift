@@ -20,11 +20,13 @@ package struct UsageSum {
     /// Calls `body` to update both the total usage and the usage of the key's sub-prefix.
     ///
     /// Keys that do not start with the prefix are ignored.
-    package mutating func add(_ key: [UInt8], _ body: (inout CoherenceMessage.PrefixUsage) -> Void)
-    {
+    package mutating func add(
+        _ key: ArraySlice<UInt8>, _ body: (inout CoherenceMessage.PrefixUsage) -> Void
+    ) {
         guard key.starts(with: all.prefix) else { return }
         body(&all)
-        guard let delimiter, let end = key[all.prefix.count...].firstIndex(of: delimiter) else {
+        guard let delimiter, let end = key.dropFirst(all.prefix.count).firstIndex(of: delimiter)
+        else {
             return
         }
         let part = Array(key[...end])
