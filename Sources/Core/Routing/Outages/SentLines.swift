@@ -43,8 +43,7 @@ struct SentLines {
             sendings.append(sending)
             return Int16(lines.count - 1)
         }
-        lines[Int(number)].removeAll(keepingCapacity: true)
-        lines[Int(number)].append(contentsOf: kept)
+        lines[Int(number)].overwrite(with: kept)
         sendings[Int(number)] = sending
         return number
     }
