@@ -129,7 +129,8 @@ let package = Package(
             "Node/NodeTransport",
             [
                 "Primitives", "Storage", "Placement", "SWIM", "Raft", "Coherence", "ControlPlane",
-                "Routing", "TLS", "TextFiles", "Handover", "CLinux", "COpenSSL", logging,
+                "MemcacheProtocol", "Routing", "TLS", "TextFiles", "Handover", "CLinux", "COpenSSL",
+                logging,
             ], settings: optimised + switched),
         module("Tools/ToolClient", ["Primitives", "MemcacheProtocol", "TLS", "CLinux"]),
         // Rank 6
@@ -256,7 +257,7 @@ let package = Package(
             "ClientLearningTests",
             ["ClientLearning", "HashingClients", "Placement", "Primitives", "SchemaChecks"]),
         tests("TLSTests", ["TLS"]),
-        tests("NodeTransportTests", ["NodeTransport", "Primitives", "Routing"]),
+        tests("NodeTransportTests", ["NodeTransport", "Primitives", "Routing", "SchemaChecks"]),
         tests(
             "NodeControlTests",
             [

@@ -45,6 +45,10 @@ import Testing
         #expect(FuzzCorpus("LogFileFuzz").replay(fuzzLogFile) > 0)
     }
 
+    @Test func guestFrames() {
+        #expect(FuzzCorpus("GuestFrameFuzz").replay(fuzzGuestFrames) > 0)
+    }
+
     @Test func peerFrames() {
         #expect(FuzzCorpus("PeerFrameFuzz").replay(fuzzPeerFrames) > 0)
     }

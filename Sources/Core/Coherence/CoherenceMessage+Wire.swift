@@ -33,6 +33,8 @@ extension CoherenceMessage {
             writer.part(Fill(hash: hash, number: wasHeld ? 1 : 0), field: 16)
         case .fillGivenUp(let hash, let request):
             writer.part(Fill(hash: hash, number: request), field: 17)
+        case .fillOfKeyAwaited(let key):
+            writer.part(Fetch(number: 0, session: 0, key: key), field: 49)
         case .release(let release): writer.part(release, field: 47)
         case .retained(let release): writer.part(release, field: 48)
         }
@@ -71,6 +73,7 @@ extension CoherenceMessage {
                 body = .fillGivenUp(fill.hash, request: fill.number)
             case 47: body = .release(try reader.part(field))
             case 48: body = .retained(try reader.part(field))
+            case 49: body = .fillOfKeyAwaited((try reader.part(field) as Fetch).key)
             default: try reader.skip(field)
             }
         }

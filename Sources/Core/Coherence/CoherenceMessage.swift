@@ -44,6 +44,8 @@ public struct CoherenceMessage: Equatable, Sendable {
         case decided([Decision])
         /// A node asks to be notified when this key's fill lease ends.
         case fillAwaited(KeyHash)
+        /// A guest asks the same with the key, so that the owner can check its prefix.
+        case fillOfKeyAwaited([UInt8])
         /// The owner reports that a fill lease has ended; `wasHeld` is false if the key had no
         /// lease when the node asked.
         case fillOver(KeyHash, wasHeld: Bool)

@@ -225,8 +225,10 @@ public struct InvalidationRounds: Sendable {
 
     /// Stops listing a near node for one key of its release; returns false if it remains listed.
     public mutating func release(_ hash: KeyHash, by id: NodeID, _ release: NearRelease) -> Bool {
-        if release.reads > 0 { near.accounts.credit(hash, reads: release.reads) }
         let holder = Holder(id: id, session: release.session)
+        if release.reads > 0, near.directory.holders(of: hash).contains(holder) {
+            near.accounts.credit(hash, reads: release.reads)
+        }
         return near.directory.remove(holder, for: hash, release: release.number)
     }
 
@@ -364,7 +366,9 @@ public struct InvalidationRounds: Sendable {
         guard let key = keys[copy.hash.value], let round = key.round, round.id == copy.id,
             round.waiting.contains(Holder(id: holder, session: copy.session))
         else { return false }
-        if round.suspendedUntil != nil { sessions.excuse(copy.session, holder) }
+        if round.suspendedUntil != nil {
+            sessions.excuse(copy.session, holder, owingSince: round.began, at: now)
+        }
         if !key.queue.isEmpty {
             sessions.noteWait(now.nanoseconds - round.began.nanoseconds, for: holder)
         }
@@ -395,9 +399,13 @@ public struct InvalidationRounds: Sendable {
                 round.isAwaited,
                 now.nanoseconds - round.began.nanoseconds >= Self.acknowledgementTimeout
             {
-                for silent in round.waiting { sessions.close(silent.session, silent.id, at: now) }
+                for silent in round.waiting {
+                    sessions.close(silent.session, silent.id, owingSince: round.began, at: now)
+                }
                 round.suspendedUntil =
-                    round.waiting.compactMap { sessions.end(of: $0.session, $0.id, at: now) }.max()
+                    round.waiting.compactMap {
+                        sessions.lastEnd(of: $0.session, $0.id, owingSince: round.began)
+                    }.max()
                 suspensions &+= 1
             }
             if round.isAwaited,

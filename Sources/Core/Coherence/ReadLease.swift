@@ -57,7 +57,7 @@ public struct ReadLease: Equatable, Sendable {
             echo.nanoseconds <= .max - ReadSessions.longestLease
         else { return }
         latestEcho = echo
-        if grant.nanoseconds == 0 {
+        if grant.nanoseconds <= ReadSessions.renewalInterval {
             // The owner waits for an acknowledgement, which is probably on its way.
             let early = ReadSessions.renewalInterval - ReadSessions.retryInterval
             askedAt = min(askedAt, Instant(nanoseconds: echo.nanoseconds &- early))

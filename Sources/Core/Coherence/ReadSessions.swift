@@ -27,13 +27,8 @@ public struct ReadSessions: Sendable {
     /// A holder is banned if it leaves an invalidation unacknowledged for a long time. Each further
     /// ban lasts twice as long.
     public static let usualBans: ClosedRange<Int64> = 10_000_000_000...160_000_000_000
-    /// A node that acknowledges an invalidation late gets no copies for the shortest ban divided by
-    /// this number.
-    ///
-    /// It can therefore delay writes by at most 100 ms every 2 s, the same share as an unresponsive
-    /// node (500 ms every 10 s). Shorter leases would not help: a lease must outlast
-    /// ``renewalInterval``, and any write might have to wait for a lease to expire.
-    private static let latePart: Int64 = 5
+    /// The number of holders from which further guests get no session.
+    static let holderLimit = 4_096
     /// The maximum number of unexpired sessions with one holder; further sessions are refused.
     static let sessionLimit = 8
 
@@ -43,6 +38,9 @@ public struct ReadSessions: Sendable {
         public var session: UInt64
         /// The duration of the lease in nanoseconds, counted from the holder's request.
         public var nanoseconds: Int64
+
+        /// The answer that gives no lease.
+        public static let none = Grant(session: 0, nanoseconds: 0)
     }
 
     private struct Session {
@@ -57,36 +55,35 @@ public struct ReadSessions: Sendable {
         var isLate = false
         /// True if the holder is a near node, which would lose many copies with its session.
         var isNear = false
-        /// The number of invalidations that a near node has not acknowledged in time.
+        /// The times of the invalidations that a near node has not acknowledged in time.
         ///
-        /// The session is not extended until it has acknowledged them all.
-        var overdue = 0
+        /// The session reaches at most one lease past the oldest.
+        var overdue: [Instant] = []
+        /// The only link on which a guest is told of this session, and may answer for it.
+        var link: LeaseLink?
+        /// True if the session was open when it was recalled.
+        var isRecalled = false
+
+        /// True if the session's expiry shows that a near node has made others wait for it.
+        var isOwing: Bool { isRecalled ? link != nil : !isClosed && !overdue.isEmpty }
     }
 
     private struct Holder {
         var id: NodeID
         var bootID: UInt64
+        /// The link of a guest's latest renewal.
+        var link: LeaseLink?
         /// The holder's sessions, of which only the last is current.
         var sessions: [Session] = []
-        /// The end of the holder's last ban, or nil if it was never banned.
-        var bannedUntil: Instant?
-        /// The duration of the holder's next ban, in nanoseconds.
-        var ban: Int64
-        /// The time until which the holder gets no copies because it acknowledged late.
-        var pausedUntil = Instant(nanoseconds: .min)
 
-        func getsNoCopies(at now: Instant) -> Bool {
-            now < pausedUntil || bannedUntil.map { now < $0 } ?? false
-        }
-
-        /// Returns true if enough time has passed since the last ban to reset the ban duration to
-        /// its minimum.
-        func isForgiven(at now: Instant, _ bans: ClosedRange<Int64>) -> Bool {
-            bannedUntil.map { now.nanoseconds - $0.nanoseconds > bans.upperBound } ?? true
-        }
+        /// The name by which the holder is banned.
+        var name: NodeID { link?.name ?? id }
     }
 
     private var holders: [Holder] = []
+    /// Each holder's index in `holders`.
+    private var places: [NodeID: Int] = [:]
+    private var nextSweep = Instant(nanoseconds: .min)
     /// The latest clock reading against which any session was checked.
     ///
     /// Each event loop reads the clock once per iteration, and an iteration can be long. Once one
@@ -95,7 +92,7 @@ public struct ReadSessions: Sendable {
     private var nextNumber: UInt64
     /// The time by which all read leases granted by this node's previous processes have expired.
     private let previousLeasesEnd: Instant
-    private let bans: ClosedRange<Int64>
+    private var bans: HolderBans
     /// The sessions that this node has recalled and that may still be in use.
     private var recalled: [(holder: NodeID, session: UInt64)] = []
     /// The time that writes have waited for each holder.
@@ -111,7 +108,7 @@ public struct ReadSessions: Sendable {
     ///     past if something else guarantees that no lease from that process remains.
     ///   - bans: The shortest and the longest ban.
     public init(bootID: UInt64, at now: Instant, bans: ClosedRange<Int64> = Self.usualBans) {
-        self.bans = bans
+        self.bans = HolderBans(bans)
         nextNumber = Self.firstNumber(forBootID: bootID)
         let longest = Self.longestLease + Self.longestLease * 2 * Self.driftPercent / 100
         previousLeasesEnd = Instant(nanoseconds: now.nanoseconds + longest)
@@ -139,26 +136,35 @@ public struct ReadSessions: Sendable {
     ///     lease from this time, and the holder from when it sent the request.
     ///   - serveUntil: The end of the owner's own serve lease, which no read lease outlives.
     ///   - isNear: True if the holder is a near node.
+    ///   - link: The link on which a guest asks.
     /// - Returns: The grant, or nil if the request is denied.
     public mutating func renew(
         _ id: NodeID, bootID: UInt64, session: UInt64, at now: Instant, serveUntil: Instant,
-        isNear: Bool = false
+        isNear: Bool = false, over link: LeaseLink? = nil
     ) -> Grant? {
         observe(now)
         let now = latest
-        forgetEnded(at: now)
-        let nanoseconds = min(Self.longestLease, serveUntil.nanoseconds - now.nanoseconds)
+        if now >= nextSweep { forgetEnded(at: now) }
+        var nanoseconds = min(Self.longestLease, serveUntil.nanoseconds - now.nanoseconds)
         guard nanoseconds > 0, isLending else { return nil }
+        guard link == nil || holders.count < Self.holderLimit || places[id] != nil else {
+            return nil
+        }
         let place = place(of: id, bootID: bootID)
+        forgetEnded(of: place, at: now)
         // The holder has restarted. Close its old sessions but keep tracking them, because the
         // previous process may still be serving copies.
         if holders[place].bootID != bootID { replaceBootID(place, bootID) }
+        // Another link may lead to a clone, which would acknowledge for its twin.
+        if holders[place].link != link { replaceBootID(place, bootID) }
+        holders[place].link = link
         if needsSession(place, at: now) {
             guard holders[place].sessions.count < Self.sessionLimit else { return nil }
             for index in holders[place].sessions.indices {
                 holders[place].sessions[index].isClosed = true
             }
-            holders[place].sessions.append(Session(number: nextNumber, end: now, isNear: isNear))
+            holders[place].sessions.append(
+                Session(number: nextNumber, end: now, isNear: isNear, link: link))
             nextNumber &+= 1
         }
         let last = holders[place].sessions.count - 1
@@ -168,7 +174,10 @@ public struct ReadSessions: Sendable {
             holders[place].sessions[..<last].allSatisfy {
                 $0.isClosed && $0.number < holders[place].sessions[last].number
             }, "only a holder's newest session may be open")
-        guard holders[place].sessions[last].overdue == 0 else {
+        if let oldest = holders[place].sessions[last].overdue.min() {
+            nanoseconds = min(nanoseconds, oldest.nanoseconds + Self.longestLease - now.nanoseconds)
+        }
+        guard nanoseconds > 0 else {
             return Grant(session: holders[place].sessions[last].number, nanoseconds: 0)
         }
         let counted = nanoseconds + nanoseconds * Self.driftPercent / 100 + 1
@@ -180,11 +189,11 @@ public struct ReadSessions: Sendable {
     /// Answers a holder's request for a lease, with the grant that it gets, if any.
     public mutating func answer(
         _ renewal: CoherenceMessage.Renewal, of holder: NodeID, at now: Instant,
-        serveUntil: Instant
+        serveUntil: Instant, over link: LeaseLink? = nil
     ) -> CoherenceMessage.Body? {
         renew(
             holder, bootID: renewal.bootID, session: renewal.session, at: now,
-            serveUntil: serveUntil, isNear: renewal.isNear
+            serveUntil: serveUntil, isNear: renewal.isNear, over: link
         ).map { .lease(.init(grant: $0, echo: renewal.clock)) }
     }
 
@@ -208,73 +217,74 @@ public struct ReadSessions: Sendable {
     /// Returns true if the holder may receive new copies in `session`.
     public func mayKeep(_ id: NodeID, session: UInt64, at now: Instant) -> Bool {
         let now = max(now, latest)
-        guard let holder = holders.first(where: { $0.id == id }), !holder.getsNoCopies(at: now),
-            let current = holder.sessions.last
+        guard let place = places[id], !bans.contains(holders[place].name, at: now),
+            let current = holders[place].sessions.last
         else { return false }
         return current.number == session && !current.isClosed && now < current.end
-            && current.overdue == 0
     }
 
     /// Returns the nodes that are temporarily denied copies because they did not acknowledge an
     /// invalidation in time.
-    public func banned(at now: Instant) -> [NodeID] {
-        let now = max(now, latest)
-        return holders.filter { $0.getsNoCopies(at: now) }.map(\.id)
-    }
+    public func banned(at now: Instant) -> [NodeID] { bans.all(at: max(now, latest)) }
 
     /// Returns the time at which a session expires, or nil if it has already ended.
     public func end(of session: UInt64, _ id: NodeID, at now: Instant) -> Instant? {
-        let now = max(now, latest)
-        guard let holder = holders.first(where: { $0.id == id }),
-            let found = holder.sessions.first(where: { $0.number == session }), now < found.end
-        else { return nil }
-        return found.end
+        guard let (place, index) = find(session, id) else { return nil }
+        let end = holders[place].sessions[index].end
+        return max(now, latest) < end ? end : nil
+    }
+
+    /// Returns the time by which a session ends unless it acknowledges an invalidation of `began`.
+    func lastEnd(of session: UInt64, _ id: NodeID, owingSince began: Instant) -> Instant? {
+        guard let (place, index) = find(session, id) else { return nil }
+        let found = holders[place].sessions[index]
+        let counted = Self.longestLease * (100 + Self.driftPercent) / 100 + 1
+        return found.isClosed ? found.end : max(found.end, began + Interval(nanoseconds: counted))
+    }
+
+    /// Returns the link of a guest's session; nil for a member's, or one that is forgotten.
+    public func link(of session: UInt64, _ id: NodeID) -> LeaseLink? {
+        find(session, id).flatMap { holders[$0.place].sessions[$0.index].link }
     }
 
     /// Closes a session whose holder did not acknowledge in time, and briefly stops giving the
     /// holder copies.
     ///
-    /// A near node's session stays open, but is not extended until the acknowledgement arrives.
-    public mutating func close(_ session: UInt64, _ id: NodeID, at now: Instant) {
-        guard let place = holders.firstIndex(where: { $0.id == id }),
-            let index = holders[place].sessions.firstIndex(where: { $0.number == session }),
-            !holders[place].sessions[index].isClosed
+    /// A near node's session stays open, but ends one lease after the invalidation `began`, unless
+    /// the acknowledgement arrives.
+    public mutating func close(
+        _ session: UInt64, _ id: NodeID, owingSince began: Instant? = nil, at now: Instant
+    ) {
+        guard let (place, index) = find(session, id), !holders[place].sessions[index].isClosed
         else { return }
         guard !holders[place].sessions[index].isNear else {
-            return holders[place].sessions[index].overdue += 1
+            return holders[place].sessions[index].overdue.append(began ?? now)
         }
         holders[place].sessions[index].isClosed = true
         holders[place].sessions[index].isLate = true
-        holders[place].pausedUntil = Instant(
-            nanoseconds: now.nanoseconds + bans.lowerBound / Self.latePart)
+        bans.pause(id, at: now)
     }
 
     /// Temporarily bans a holder that still has not acknowledged long after its session was closed.
     public mutating func ban(_ session: UInt64, _ id: NodeID, at now: Instant) {
-        guard let place = holders.firstIndex(where: { $0.id == id }),
-            let index = holders[place].sessions.firstIndex(where: { $0.number == session }),
-            holders[place].sessions[index].isLate
-        else { return }
+        guard let (place, index) = find(session, id), holders[place].sessions[index].isLate else {
+            return
+        }
         assert(holders[place].sessions[index].isClosed, "a timed-out session is still open")
         holders[place].sessions[index].isLate = false
-        ban(place, at: now)
-    }
-
-    private mutating func ban(_ place: Int, at now: Instant) {
-        assert(bans.contains(holders[place].ban), "invalid ban length: \(holders[place].ban) ns")
-        if holders[place].isForgiven(at: now, bans) { holders[place].ban = bans.lowerBound }
-        holders[place].bannedUntil = Instant(
-            nanoseconds: now.nanoseconds + holders[place].ban)
-        holders[place].ban = min(bans.upperBound, holders[place].ban * 2)
+        bans.ban(id, at: now)
     }
 
     /// Records that a holder has acknowledged an invalidation after its timeout.
-    mutating func excuse(_ session: UInt64, _ id: NodeID) {
-        guard let place = holders.firstIndex(where: { $0.id == id }),
-            let index = holders[place].sessions.firstIndex(where: { $0.number == session }),
-            holders[place].sessions[index].overdue > 0
+    mutating func excuse(
+        _ session: UInt64, _ id: NodeID, owingSince began: Instant, at now: Instant
+    ) {
+        guard let (place, index) = find(session, id),
+            let position = holders[place].sessions[index].overdue.firstIndex(of: began)
         else { return }
-        holders[place].sessions[index].overdue -= 1
+        holders[place].sessions[index].overdue.remove(at: position)
+        guard let link = holders[place].link else { return }
+        bans.noteAcknowledgement(of: link.name, sentAt: began, at: now)
     }
 
     /// Records that a write has waited for a holder.
@@ -301,6 +311,9 @@ public struct ReadSessions: Sendable {
         recalled.removeAll()
         for place in holders.indices {
             for index in holders[place].sessions.indices {
+                if !holders[place].sessions[index].isClosed {
+                    holders[place].sessions[index].isRecalled = true
+                }
                 holders[place].sessions[index].isClosed = true
                 recalled.append((holders[place].id, holders[place].sessions[index].number))
             }
@@ -308,45 +321,52 @@ public struct ReadSessions: Sendable {
         return recalled
     }
 
-    /// Records that a holder has dropped all copies of a session.
+    /// Records that a holder has dropped all copies of a session, after a recall or unasked.
     public mutating func forgotten(_ session: UInt64, by id: NodeID) {
-        guard let place = holders.firstIndex(where: { $0.id == id }) else { return }
-        holders[place].sessions.removeAll { $0.number == session && $0.isClosed }
+        guard let (place, index) = find(session, id) else { return }
+        holders[place].sessions.remove(at: index)
     }
 
     /// Returns true once all recalled sessions and all sessions of previous processes have ended.
     public mutating func isRecallDone(at now: Instant) -> Bool {
         observe(now)
-        let left = recalled.filter { end(of: $0.session, $0.holder, at: now) != nil }
+        while let last = recalled.last, end(of: last.session, last.holder, at: now) == nil {
+            recalled.removeLast()
+        }
         assert(
-            !left.contains { mayKeep($0.holder, session: $0.session, at: now) },
+            recalled.last.map { mayKeep($0.holder, session: $0.session, at: now) } != true,
             "a recalled session still gets copies")
-        recalled = left
-        return left.isEmpty && now >= previousLeasesEnd
+        return recalled.isEmpty && now >= previousLeasesEnd
     }
 
     // MARK: Bookkeeping
 
+    private func find(_ session: UInt64, _ id: NodeID) -> (place: Int, index: Int)? {
+        guard let place = places[id] else { return nil }
+        return holders[place].sessions.firstIndex { $0.number == session }.map { (place, $0) }
+    }
+
     private mutating func place(of id: NodeID, bootID: UInt64) -> Int {
-        if let place = holders.firstIndex(where: { $0.id == id }) { return place }
-        holders.append(Holder(id: id, bootID: bootID, ban: bans.lowerBound))
+        if let place = places[id] { return place }
+        places[id] = holders.count
+        holders.append(Holder(id: id, bootID: bootID))
         return holders.count - 1
     }
 
     /// Drops expired sessions, and then the holders that have no sessions left.
     private mutating func forgetEnded(at now: Instant) {
-        for place in holders.indices {
-            // A near node that never acknowledged has made writes wait for its whole lease.
-            if let last = holders[place].sessions.last, last.end <= now, last.overdue > 0,
-                !last.isClosed
-            {
-                ban(place, at: last.end)
-            }
-            holders[place].sessions.removeAll { $0.end <= now }
-        }
-        // Keep the record of a recently banned holder, so that its next ban can be doubled.
-        holders.removeAll {
-            $0.sessions.isEmpty && $0.isForgiven(at: now, bans) && !$0.getsNoCopies(at: now)
+        nextSweep = now + Interval(nanoseconds: Self.renewalInterval)
+        for place in holders.indices { forgetEnded(of: place, at: now) }
+        bans.expire(at: now)
+        holders.removeAll { $0.sessions.isEmpty }
+        guard holders.count < places.count else { return }
+        places = Dictionary(uniqueKeysWithValues: zip(holders.map(\.id), holders.indices))
+    }
+
+    private mutating func forgetEnded(of place: Int, at now: Instant) {
+        while let index = holders[place].sessions.firstIndex(where: { $0.end <= now }) {
+            let ended = holders[place].sessions.remove(at: index)
+            if ended.isOwing { bans.ban(holders[place].name, at: ended.end) }
         }
     }
 }

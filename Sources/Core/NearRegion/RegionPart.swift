@@ -114,7 +114,7 @@ public struct RegionPart: ~Copyable {
         else { return false }
         let valueStart = Int(NEAR_ITEM_BYTES) + Self.padded(key.byteCount)
         let byteCount = valueStart + Self.padded(value.byteCount)
-        if filled[head] + byteCount > Int(NEAR_SEGMENT_BYTES) { reuseOldest() }
+        if filled[head] + byteCount > Int(NEAR_SEGMENT_BYTES) { reuseOldest(for: byteCount) }
         let place = head * Int(NEAR_SEGMENT_BYTES) + filled[head]
         filled[head] += byteCount
         let item = log + place
@@ -334,7 +334,8 @@ public struct RegionPart: ~Copyable {
     // MARK: The log
 
     /// Reuses the oldest log segment, evicting all its copies except some recently read ones.
-    private mutating func reuseOldest() {
+    private mutating func reuseOldest(for neededBytes: Int) {
+        let room = min(Self.keptBytes, Int(NEAR_SEGMENT_BYTES) - neededBytes)
         head = (head + 1) % shape.segments
         let start = head * Int(NEAR_SEGMENT_BYTES)
         var (place, end) = (start, start + filled[head])
@@ -345,7 +346,7 @@ public struct RegionPart: ~Copyable {
             let bucket = bucket(of: hash)
             if let slot = slot(of: hash, in: bucket), item(bucket, slot) == log + place {
                 let wasRead = near_load_byte(seenByte(bucket, slot)) > 0
-                if wasRead && keptBytes + byteCount <= Self.keptBytes {
+                if wasRead && keptBytes + byteCount <= room {
                     kept.append(place)
                     keptBytes += byteCount
                 } else {

@@ -26,7 +26,15 @@ extension ClusterRouter {
             let payload = UnsafeRawBufferPointer(start: base + start, count: frame.payloadCount)
             switch frame.kind {
             case .refused: throw .refused(String(decoding: payload, as: UTF8.self))
-            case .coherence: answers.append(try CoherenceMessage(payload, of: node))
+            case .coherence:
+                answers.append(try CoherenceMessage(payload, of: node))
+                forwarder.askForTable(frame.epoch, over: link, at: heardAt)
+            case .table where forwarder.asGuest != nil:
+                if payload.isEmpty {
+                    forwarder.askForTable(frame.epoch, over: link, at: heardAt)
+                } else {
+                    host.notify(.guest(.table(Array(payload))))
+                }
             case .restart: try forwarder.receive(RestartSignal(payload), over: link)
             case .handOff:
                 var effects: [LoopHandOffs.Effect] = []
@@ -59,6 +67,7 @@ extension ClusterRouter {
         for message in answers {
             let sender = message.sender
             let time = now.instant
+            if forwarder.asGuest != nil { handleAsGuest(message) }
             switch message.body {
             case .lease(let lease): copies.apply(lease, from: sender)
             case .retained(let release): copies.near?.releaseLater(release.hashes, of: sender)
@@ -83,6 +92,11 @@ extension ClusterRouter {
         _ frame: PeerFrame, _ payload: UnsafeRawBufferPointer, of node: NodeID,
         over connection: ConnectionNumber, answer output: inout ByteWriter
     ) throws(PeerFrameError) {
+        let pass = forwarder.guests.links[connection]?.pass
+        guard pass == nil || GuestPass.accepts(frame) else { throw .forbidden }
+        if frame.kind == .table {
+            return try sendTable(after: frame.epoch, over: connection, into: &output)
+        }
         if frame.kind == .restart { return try restart.receive(payload, connection, &forwarder) }
         if frame.kind == .backup {
             return try backups.receive(
@@ -90,7 +104,13 @@ extension ClusterRouter {
         }
         guard frame.kind == .handOff else {
             let message = try CoherenceMessage(payload, of: node)
-            guard let body = answer(message, epoch: frame.epoch, connection) else { return }
+            let body =
+                if let pass {
+                    try answer(message, with: pass, epoch: frame.epoch, connection)
+                } else {
+                    answer(message, epoch: frame.epoch, connection)
+                }
+            guard let body else { return }
             let bytes = CoherenceMessage(sender: forwarder.id, body: body).protobuf
             return PeerFrame(.coherence, epoch: forwarder.epoch).encode(with: bytes, into: &output)
         }
@@ -105,7 +125,7 @@ extension ClusterRouter {
             served: host.servedRequests, to: &output)
     }
 
-    private mutating func answer(
+    mutating func answer(
         _ message: CoherenceMessage, epoch: UInt64, _ connection: ConnectionNumber
     ) -> CoherenceMessage.Body? {
         let sender = message.sender
@@ -117,6 +137,9 @@ extension ClusterRouter {
             return .copy(deferred.answer(fetch, of: sender, epoch: epoch, gate?.pointee, at: time))
         case .invalidation(let request): return copies.invalidate(request, of: sender, at: time)
         case .recall(let session): return copies.forget(session, of: sender)
+        case .forgotten(let session):
+            deferred.noteForgotten(session, by: sender, at: time)
+            return nil
         case .fillAwaited(let hash):
             let isHeld = fills.endings.listen(hash, for: connection, in: host, at: time)
             return isHeld ? nil : .fillOver(hash, wasHeld: false)
@@ -158,9 +181,11 @@ extension ClusterRouter {
 
     /// Applies the note of the request that begins next, after all earlier requests have run.
     public mutating func applyNote(
-        _ frame: PeerFrame, _ payload: UnsafeRawBufferPointer, of node: NodeID
+        _ frame: PeerFrame, _ payload: UnsafeRawBufferPointer, of node: NodeID,
+        with pass: GuestPass? = nil
     ) throws(PeerFrameError) {
-        let note = try NearNote(frame, payload)
+        var note = try NearNote(frame, payload)
+        if let pass { note = pass.screen(note) { forwarder.guests.hotKeys.contains($0) } }
         backups.notedRepeat = note.repeated.map { (frame, $0) }
         // Even a node that has given up its backups must not run a write twice.
         if note.repeated != nil { isCareful = true }
@@ -232,6 +257,9 @@ extension ClusterRouter {
         case .results(let results): for result in results { complete(result) }
         case .fillOver(let hash): fills.endings.note(hash)
         case .backups: backups.wake()
+        case .forGuest(let message, let link): forwarder.send(.coherence, message, toGuest: link)
+        case .ownHotKeys(let keys): forwarder.announce(hotKeys: keys)
+        case .doubt(let owner): forwarder.doubt(forwarder.openLink(to: owner))
         case .moves(let moves): receive(moves)
         case .values(let results):
             // A value that no reply waits for has been read for a stream, which can now continue.
@@ -258,6 +286,7 @@ extension ClusterRouter {
     /// Starts using a link whose handshake gave the peer's `clock` at `heardAt`.
     public mutating func linkOpened(_ link: Int, clock: Instant, heardAt: Instant) {
         forwarder.opened(link, clock: clock, heardAt: heardAt)
+        if isLeaseLink(link) { copies.nextRenewal = forwarder.now }
     }
 
     /// Returns true if the node at the other end of a link is restarting in place.

@@ -17,6 +17,7 @@
 //     LoopHandOffs      incoming and outgoing arcs
 //     LoopBackups       the backups of chosen keys
 //     AwaitedValues     the reads of values from flash
+//     GuestLinks        the links of near nodes that are no members; `GuestState` is their side
 //     RouterRestart     this node's restart in place; `LinkHold` holds requests during another's
 public import Coherence
 internal import DataPlane
@@ -103,6 +104,10 @@ public struct ClusterRouter: ~Copyable {
         self.isClustered = isClustered
         isActive = isClustered
         forwarder = Forwarder(of: id, parser: parser)
+        if host.isGuest {
+            forwarder.asGuest = GuestState()
+            forwarder.links.hasLeaseLinks = host.loop == 0
+        }
         copies = CopyKeeper(host, balance)
         loopCopies = LoopCopies(snapshots)
         deferred = DeferredCommands(host)
@@ -280,6 +285,7 @@ public struct ClusterRouter: ~Copyable {
         host.forEach(of: host.loop, among: host.loops) { if $0.learn(flushes) { areCopied = true } }
         if areCopied { host.notify(.flushedCopies) }
         guard next.table.epoch != forwarder.epoch else { return }
+        backups.expected.install(next.table, isFirst: gate == nil, at: now.instant)
         forwarder.install(next.table)
         outages.returnWait.install(next.table.topology, id: forwarder.id, bootID: bootID)
         line.resize(to: next.table.topology.members.count + 1)

@@ -30,6 +30,8 @@ public protocol RouterHost: AnyObject, ShardSet, SharedHandOffProgress {
     var now: Instant { get }
     /// The number of keys that the loop has served so far; nil if it always counts as busy.
     var servedRequests: UInt64? { get }
+    /// The same for the whole node's own clients, including reads from shared memory.
+    var clientRequests: UInt64? { get }
     /// The node's current serve lease.
     var lease: ServeLease { get }
     /// The lock-free view of the node's read leases, or nil on a standalone node.
@@ -41,6 +43,8 @@ public protocol RouterHost: AnyObject, ShardSet, SharedHandOffProgress {
     /// The node's shared memory, or nil if it shares none.
     var near: (any NearHost)? { get }
 
+    /// True if the node is a near node that is no member of its cluster.
+    var isGuest: Bool { get }
     /// True if the node's ``OutageLedger`` lists any owed delete; reading this takes no lock.
     var owesDeletes: Bool { get }
 
@@ -94,6 +98,8 @@ public enum RouterEvent: Sendable {
     /// The adopted table lists this process, so memory that survives a restart must now name it as
     /// the owner of the items.
     case admitted
+    /// News for a guest, or from one.
+    case guest(GuestEvent)
 }
 
 /// A message from one loop's router to another's.
@@ -108,6 +114,12 @@ public enum RouterMail: Sendable {
     case values([FlashResult])
     /// A shard's batch of values has been moved on flash; the device sends this.
     case moves([FlashMove])
+    /// An encoded message for a guest whose lease link the loop serves.
+    case forGuest([UInt8], ConnectionNumber)
+    /// This node's hot and pinned keys, for its guests.
+    case ownHotKeys([[UInt8]])
+    /// This owner has left a guest's renewal unanswered.
+    case doubt(NodeID)
 }
 
 extension ShardSet {
@@ -151,7 +163,11 @@ extension ShardSet {
 extension RouterHost {
     /// By default a host does not count its requests.
     public var servedRequests: UInt64? { nil }
+    /// By default a host does not count its clients' requests.
+    public var clientRequests: UInt64? { nil }
 
+    /// By default a host is a member, or standalone.
+    public var isGuest: Bool { false }
     /// By default a host has no flash.
     public var flash: (any FlashDevice)? { nil }
 

@@ -41,6 +41,11 @@ extension CacheNodeMain {
         if let cluster = configuration.cluster, let sockets, let client = listeners.first {
             try ClusterStart.greet(others?.members, cluster, client: client, sockets: sockets)
         }
+        if let cluster = configuration.cluster, let guest = cluster.guest {
+            let clock = NodeClock()
+            let start = try GuestStart(cluster, guest, clock, loops: 1)
+            if inherited != nil { try start.greet(clock) }
+        }
     }
 
     /// Checks the configuration before saved items are restored.

@@ -59,8 +59,12 @@ public enum CacheNodeMain {
             inheriting: inheritance?.memory)
         if configuration.beginsEmpty, inheritance?.isOutage ?? true { memory?.forgetItems() }
         let clock = memory?.clock ?? NodeClock()
-        var start: ClusterStart?
-        if var told = configuration.cluster, let sockets, let client = listeners.first {
+        var start: (any NodeStart)?
+        if let told = configuration.cluster, let guest = told.guest {
+            start = try GuestStart(
+                told, guest, clock, loops: configuration.threads,
+                handover: inheritance?.record.cluster ?? [])
+        } else if var told = configuration.cluster, let sockets, let client = listeners.first {
             told.keepsItems = configuration.keepsItemsAfterStop
             start = try ClusterStart(
                 told, client: client, sockets: sockets,
@@ -167,11 +171,13 @@ public enum CacheNodeMain {
         return (listeners, sockets, pages)
     }
 
-    /// Opens the peer sockets, or returns nil for a standalone node.
+    /// Opens the peer sockets, or returns nil for a node that is no member.
     static func openPeerSockets(
         _ configuration: NodeConfiguration, _ listeners: [Listener], _ opening: Opening
     ) throws(NodeError) -> PeerSockets? {
-        guard let cluster = configuration.cluster, let client = listeners.first else { return nil }
+        guard let cluster = configuration.cluster, cluster.guest == nil,
+            let client = listeners.first
+        else { return nil }
         return try ClusterStart.openSockets(
             cluster, client: client, opening, isInsecure: configuration.isInsecure,
             asksClients: configuration.requiresAuthentication)

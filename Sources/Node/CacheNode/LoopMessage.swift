@@ -74,6 +74,8 @@ extension Mailbox<LoopMessage> {
                 waiting.removeAll { message in
                     if case .control(.suspect(id, _)) = message { true } else { false }
                 }
+            case .router(.ownHotKeys):
+                waiting.removeAll { if case .router(.ownHotKeys) = $0 { true } else { false } }
             case .makeRoom:
                 waiting.removeAll { if case .makeRoom = $0 { true } else { false } }
             case .maintain:

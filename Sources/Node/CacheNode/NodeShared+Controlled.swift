@@ -52,6 +52,7 @@ extension NodeShared: ControlledNode {
     func holders(of hash: UInt64, isOwn: Bool) -> [NodeID] {
         isOwn
             ? hotKeys.current.cluster.holders(of: hash).map(\.node)
+                .filter { $0 != ClusterHeat.guests }
             : coherence?.holders(of: hash) ?? []
     }
 
@@ -75,6 +76,12 @@ extension NodeShared: ControlledNode {
         }
         inboxes[0].post(.beginServing)
         announce("serving on")
+        if regions != nil, let welcome = cluster?.guest?.welcome.withLock({ $0 }),
+            !Rights(rawValue: welcome.rights).contains(.near)
+        {
+            logger.warning(
+                "this near node keeps no copies, because its account lacks the right near")
+        }
     }
 
     /// Logs `words` followed by the address, for each client listener.

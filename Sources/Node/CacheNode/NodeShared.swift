@@ -158,7 +158,7 @@ final class NodeShared: Sendable {
         guard let listener = listeners.first else { return "-" }
         guard listener.isUnix else { return "\(listener.name):\(listener.port)" }
         // The near nodes of a cluster all have the same path.
-        return cluster?.member.client.text ?? listener.name
+        return cluster?.guest?.greeting.name ?? cluster?.member.client.text ?? listener.name
     }
 
     /// Returns the client address of the node that owns a key.
@@ -193,7 +193,8 @@ final class NodeShared: Sendable {
             return clientName
         }
         let index = topology.memberIndex(of: node)
-        return index.map { topology.members[$0].client.text } ?? node.description
+        return index.map { topology.members[$0].client.text } ?? nearName(of: node)
+            ?? node.description
     }
 
     /// The connection limit: `-c`, or less if the system allows too few file descriptors.

@@ -35,10 +35,12 @@ public struct ClusterConfiguration: Equatable, Sendable {
     public var afterOutageOption: String?
     /// The number of Raft voters (`--voters`); 0 chooses it by cluster size.
     public var voters = 0
-    /// Seconds allowed for handing off items at shutdown (`--drain-timeout`).
-    public var drainSeconds = 10
-    /// True if `--drain-timeout` was given, so that no service manager extends it.
-    public var hasDrainTimeout = false
+    /// The value of `--drain-timeout`; if there is none, a service manager may extend the time.
+    public var drainTimeout: Int?
+    /// Seconds allowed for handing off items at shutdown.
+    public var drainSeconds: Int { drainTimeout ?? 10 }
+    /// The settings of a near node that is no member (`--servers`); nil for a member.
+    public var guest: GuestSettings?
     /// The clients that get the first bytes of a late reply early (`--partial-replies`).
     public var partialReplies = PartialReplies.unix
     /// True if a node that stopped in order is not expected back (`--ignore-stopped-nodes`).

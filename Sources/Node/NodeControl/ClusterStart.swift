@@ -22,8 +22,15 @@ package protocol InheritedItems {
     var knownFlush: UInt64 { get }
 }
 
-/// A clustered node that is configured but whose control thread has not started yet.
-package final class ClusterStart {
+/// A member or a guest whose control thread has not started yet.
+package protocol NodeStart {
+    var cluster: ClusterShared { get }
+    /// Starts the control thread.
+    func run(_ node: any ControlledNode) throws(NodeError) -> pthread_t
+}
+
+/// A member that is configured but whose control thread has not started yet.
+package final class ClusterStart: NodeStart {
     /// The default peer port is the client port plus this offset.
     static let peerPortDistance = 10_000
     /// The maximum number of peer handshakes in progress, if there are enough file descriptors.

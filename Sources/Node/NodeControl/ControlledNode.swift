@@ -92,6 +92,8 @@ package enum LoopOrder: Sendable {
     case countBytes(LoopAnswer<Int>)
     /// Make all of the node's items misses, as if they had been evicted.
     case evictAll
+    /// Drop all copies and tell their owners, because this near node is stopping.
+    case returnLeases
 }
 
 /// A peer connection that the control thread passes to an event loop.

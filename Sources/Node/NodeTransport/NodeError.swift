@@ -43,6 +43,8 @@ public enum NodeError: Error, Equatable, Sendable {
     case logFileFailed(call: String, path: String, code: Int32)
     /// The cluster's key cannot be read from its file.
     case badKeyFile(path: String, reason: String)
+    /// A near node's password cannot be read.
+    case badPasswordFile(path: String, reason: String)
     /// This host cannot be advertised to other nodes and clients.
     case cannotAdvertise(String)
     /// A node name or zone has an invalid length or invalid characters.
@@ -199,6 +201,7 @@ extension NodeError: CustomStringConvertible {
         case .peerPortOutOfRange(let port):
             "the peer port would be \(port) (the client port + 10000), but the highest port is"
                 + " 65535: set --peer-listen HOST:PORT, or lower -p"
+        case .badPasswordFile(let path, let reason): "--password-file \(path): \(reason)"
         case .clusterNeedsTCP:
             "a cluster node needs a TCP address so that clients on other machines can reach it: set"
                 + " one with -l"

@@ -25,7 +25,8 @@ struct AuthCommand: ParsableCommand {
         @Option(
             help: ArgumentHelp(
                 "The user's rights, separated by commas: read, write, delete, flush,"
-                    + " stats, admin, all. With --prefix, the default is read, write, delete, flush"
+                    + " stats, near, admin, all. With --prefix, the default is read, write, delete,"
+                    + " flush, near"
                     + " and statistics of the user's own keys. (default: all but admin)",
                 valueName: "list"))
         var rights: String?

@@ -28,7 +28,7 @@ struct BackupCommand: ParsableCommand {
     @Flag(help: "Allow '*', which backs up every key.")
     var force = false
 
-    @Flag(help: "Return once the node is a member and all backed-up keys are protected.")
+    @Flag(help: "Return once the node is a member and all items that fit have a backup.")
     var wait = false
 
     @Option(help: ArgumentHelp("Time limit for --wait.", valueName: "seconds"))

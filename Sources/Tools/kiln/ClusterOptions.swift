@@ -47,11 +47,15 @@ struct NodeAddressList: ExplainedArgument {
     var addresses: [NodeAddress]
 
     init(reading text: String) throws(InvalidValue) {
-        let parts = text.split(separator: ",").map { Self.address(String($0)) }
+        try self.init(reading: text, defaultPort: Self.defaultPort)
+    }
+
+    init(reading text: String, defaultPort: Int) throws(InvalidValue) {
+        let parts = text.split(separator: ",").map { Self.address(String($0), defaultPort) }
         guard !parts.isEmpty, !parts.contains(nil) else {
             throw InvalidValue(
                 "it must be HOST:PORT, or several separated by commas; the default port"
-                    + " is \(Self.defaultPort)")
+                    + " is \(defaultPort)")
         }
         addresses = parts.compactMap { $0 }
     }
@@ -59,7 +63,7 @@ struct NodeAddressList: ExplainedArgument {
     /// The peer port that a node uses by default if its client port is 11211.
     private static let defaultPort = 21_211
 
-    private static func address(_ text: String) -> NodeAddress? {
+    private static func address(_ text: String, _ defaultPort: Int) -> NodeAddress? {
         let colons = text.count { $0 == ":" }
         let hasBrackets = text.first == "[" && text.last == "]"
         // A final `:N` is a port only if the text before it is an IPv6 address, so `::1` has no
@@ -290,8 +294,7 @@ struct ClusterOptions: ParsableArguments {
             cluster.weight = weight ?? 1
             cluster.zone = zone ?? ""
             cluster.voters = voters ?? 0
-            cluster.drainSeconds = drainTimeout ?? cluster.drainSeconds
-            cluster.hasDrainTimeout = drainTimeout != nil
+            cluster.drainTimeout = drainTimeout
             cluster.ring = RingSettings(
                 placement ?? .xxh3, splits: try splits, servesStale: withoutQuorum == .serveStale,
                 answersSoftly: outageAnswers != .errors, followMode: follow ?? .on)

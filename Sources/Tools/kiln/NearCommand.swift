@@ -9,15 +9,19 @@ struct NearCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "near",
         abstract: "Run a near node, which local programs read through shared memory.",
+        usage: "kiln near <host[:port],..> [<options>]",
         discussion: """
-            A near node joins a cluster, owns no keys, and serves all keys on a Unix socket. Any \
-            memcached client can use the socket; the C, Python and Swift libraries also read the \
-            node's shared memory. All other options and settings of `kiln serve` apply too.
+            A near node connects to a cluster like a client, and serves all keys on a Unix socket. \
+            Any memcached client can use the socket; the C, Python and Swift libraries also read \
+            the node's shared memory. The first argument is short for --servers. All other options \
+            and settings of `kiln serve` apply too.
             """)
+
+    @OptionGroup var access: NearOptions
 
     @Option(
         help: ArgumentHelp(
-            "Peer addresses of some cluster members. The default port is 21211.",
+            "Join the cluster as a member, at these peer addresses. The default port is 21211.",
             valueName: "host[:port],.."))
     var join: NodeAddressList?
 
@@ -51,7 +55,7 @@ struct NearCommand: ParsableCommand {
             "Shared memory per user, in MiB. (default: 64)", valueName: "mebibytes"))
     var nearMemory: Mebibytes?
 
-    @Option(help: ArgumentHelp("File with the cluster key.", valueName: "path"))
+    @Option(help: ArgumentHelp("With --join: file with the cluster key.", valueName: "path"))
     var clusterKeyFile: String?
 
     @Option(help: "This node's unique name. (default: near-HOSTNAME)")
@@ -59,7 +63,7 @@ struct NearCommand: ParsableCommand {
 
     @Option(
         help: ArgumentHelp(
-            "Address for other nodes, TCP and UDP. (default: the local address that"
+            "With --join: address for other nodes. (default: the local address that"
                 + " routes to --join, with a free port)", valueName: "host:port"))
     var peerListen: PeerListenAddress?
 
@@ -75,9 +79,19 @@ struct NearCommand: ParsableCommand {
     func run() throws {
         CacheNodeMain.rememberSettingsFiles()
         // Every option of this command is also an option of `kiln serve`.
-        let words = ["serve"] + ServeArguments.ofThisProcess.dropFirst()
+        var words = ["serve"] + ServeArguments.ofThisProcess.dropFirst()
+        if words.count > 1, !words[1].hasPrefix("-") {
+            do throws(InvalidValue) { _ = try ServerAddressList(reading: words[1]) } catch {
+                throw ValidationError("the servers must be HOST[:PORT], separated by commas")
+            }
+            words[1] = "--servers=" + words[1]
+        }
         let given = Array(ServeArguments.rewriting(words).dropFirst())
-        _ = try ServeCommand.parse(given)
+        do { _ = try ServeCommand.parse(given) } catch {
+            guard ServeCommand.exitCode(for: error) == .validationFailure else { throw error }
+            // This shows the usage of `kiln near`, in which the servers come first.
+            throw ValidationError(ServeCommand.message(for: error))
+        }
         let (arguments, asksForPort) = try Self.arguments(
             given, environment: ServeStart.variables())
         guard let path = arguments.last(where: { $0.hasPrefix("--unix-socket=") })?.dropFirst(14)
@@ -109,16 +123,19 @@ struct NearCommand: ParsableCommand {
     ) throws -> (words: [String], asksForPort: Bool) {
         let settings = try ServeStart.checked(
             ServeSettings(arguments: given, environment: environment))
-        guard let join = settings.settings["join"]?.values.first.flatMap(NodeAddressList.init)
-        else {
-            throw ValidationError("--join is required: give the peer address of a cluster member")
+        let join = settings.settings["join"]?.values.first.flatMap(NodeAddressList.init)
+        let isGuest = settings.settings["servers"] != nil
+        guard isGuest || join != nil else {
+            throw ValidationError(
+                "--servers or --join is required: name a cache node, as in `kiln near cache1`"
+            )
         }
         var defaults = [
             ("weight", "0"), ("unix-socket", defaultPath), ("unix-mask", "770"), ("threads", "1"),
             ("listen", "127.0.0.1"), ("port", "0"), ("http-listen", "off"),
             ("node-name", "near-\(machineName)"),
         ]
-        if settings.settings["peer-listen"] == nil {
+        if let join, !isGuest, settings.settings["peer-listen"] == nil {
             guard let host = join.addresses.lazy.compactMap({ ownAddress(towards: $0) }).first
             else {
                 throw ValidationError(

@@ -26,6 +26,7 @@ struct ServeCommand: ParsableCommand {
     @OptionGroup(title: "Hot keys") var hotKeys: HotKeyOptions
     @OptionGroup(title: "Missing keys") var fills: FillOptions
     @OptionGroup(title: "Cluster") var cluster: ClusterOptions
+    @OptionGroup(title: "Near nodes") var near: NearOptions
     @OptionGroup(title: "Process") var process: ProcessOptions
     @OptionGroup(title: "Accepted for compatibility with memcached") var ignored: IgnoredOptions
 
@@ -39,6 +40,7 @@ struct ServeCommand: ParsableCommand {
         hotKeys.apply(to: &node)
         fills.apply(to: &node)
         node.cluster = try cluster.configuration
+        try near.apply(to: &node, cluster)
         if let clients = network.partialReplies { node.cluster?.partialReplies = clients }
         node.cluster?.ignoresStoppedNodes = process.ignoreStoppedNodes
         try survival.apply(to: &node)

@@ -17,6 +17,7 @@ struct Arguments {
           --fault NAME     plant this bug, or all in turn: each must be found, and the seed that
                            finds it must pass without it; list prints the names
           --backups        every cluster backs up some keys
+          --guests         two near nodes that are no members take part
           --flash          every node has a disk for evicted values, which is slow and fails
           --follow KIND    every cluster follows functions of this kind: ring, mod, jump,
                            rendezvous or rules (default: the seed decides, also on none)
@@ -38,6 +39,7 @@ struct Arguments {
     var followedKind: FollowedKind?
     var hasBackups = false
     var hasFlash = false
+    var hasGuests = false
     var isTraced = false
     var runsTwice = false
     var measures = false
@@ -51,6 +53,7 @@ struct Arguments {
             switch word {
             case "--trace": isTraced = true
             case "--backups": hasBackups = true
+            case "--guests": hasGuests = true
             case "--flash": hasFlash = true
             case "--first": stopsAtFirst = true
             case "--twice": runsTwice = true
@@ -107,6 +110,7 @@ struct Arguments {
             isTraced: isTraced)
         options.followedKind = followedKind
         (options.hasBackups, options.hasFlash) = (hasBackups, hasFlash)
+        options.hasGuests = hasGuests
         return options
     }
 }

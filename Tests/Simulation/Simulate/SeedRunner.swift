@@ -33,11 +33,13 @@ struct SeedRunner {
             : arguments.hasBackups
                 ? CoverageEvent.backups
                 : arguments.followedKind.map { _ in CoverageEvent.following }
-        let missing = (required ?? arguments.simulated.expectedCoverage).filter {
+        let guests = arguments.hasGuests ? CoverageEvent.guests : []
+        let usual = arguments.hasGuests ? [] : arguments.simulated.expectedCoverage
+        let missing = ((required ?? usual) + guests).filter {
             coverage[$0] == 0
         }
         say("coverage:")
-        for event in arguments.simulated.expectedCoverage
+        for event in arguments.simulated.expectedCoverage + guests
             + (arguments.hasFlash ? CoverageEvent.flash + CoverageEvent.rareFlash : [])
         { say("  \(event) \(coverage[event])") }
         say("digest of all seeds: \(String(digest, radix: 16))")
@@ -124,6 +126,7 @@ struct SeedRunner {
         let followed =
             (options.followedKind.map { " --follow \($0.rawValue)" } ?? "")
             + (options.hasBackups ? " --backups" : "") + (options.hasFlash ? " --flash" : "")
+            + (options.hasGuests ? " --guests" : "")
         say("seed \(report.seed) FAILED at \(violation)")
         say(
             "  replay: kiln-simulate --protocol \(arguments.simulated.rawValue) --seeds "

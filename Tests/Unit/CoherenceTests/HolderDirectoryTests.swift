@@ -258,6 +258,7 @@ struct NearOwner {
         var owner = NearOwner()
         owner.fetch(apple)
         owner.write(apple, reads: 2)
+        owner.fetch(apple)
         let release = owner.release(reads: 15)
         _ = owner.rounds.release(apple, by: ann, release)
         owner.fetch(apple)
@@ -298,12 +299,12 @@ struct NearOwner {
         return owner
     }
 
-    @Test("a late near node gets no longer lease, and keeps its other copies once it acknowledges")
+    @Test("a late near node gets a shorter lease, and keeps its other copies once it acknowledges")
     func withholdsLease() {
         var owner = lateOwner()
         let session = owner.session(ann)
-        #expect(owner.renew(ann, at: at(170)) == .init(session: session, nanoseconds: 0))
-        #expect(!owner.sessions.mayKeep(ann, session: session, at: at(170)))
+        #expect(owner.renew(ann, at: at(170)) == .init(session: session, nanoseconds: 330_000_000))
+        #expect(owner.sessions.mayKeep(ann, session: session, at: at(170)))
         #expect(owner.acknowledge(at: at(200)) == true)
         #expect(owner.renew(ann, at: at(210)) == .init(session: session, nanoseconds: 500_000_000))
         #expect(owner.sessions.mayKeep(ann, session: session, at: at(210)))

@@ -57,13 +57,14 @@ import Testing
         #expect(sessions.isRecallDone(at: at(2)) == false)
     }
 
-    @Test("a session that nobody closed is not ended by a word that it was forgotten")
-    func keepsWhatIsOpen() {
+    @Test("a holder that stops ends its session unasked")
+    func endsUnasked() {
         var sessions = ReadSessions.settled()
         let first = sessions.give(ann, at: at(0))
         sessions.forgotten(first, by: ann)
-        #expect(sessions.end(of: first, ann, at: at(1)) != nil)
-        #expect(sessions.mayKeep(ann, session: first, at: at(1)))
+        #expect(sessions.end(of: first, ann, at: at(1)) == nil)
+        #expect(!sessions.mayKeep(ann, session: first, at: at(1)))
+        #expect(sessions.give(ann, at: at(2)) > first)
     }
 
     @Test("a recalled session is not extended: whoever asks gets another one")

@@ -52,6 +52,7 @@ import Testing
                 .init(hash: KeyHash(value: 0), holders: []),
             ]),
             .heat(heat), .heat(.init(operations: 0, bytes: 0, keys: [])),
+            .fillOfKeyAwaited([107]),
             .fillAwaited(KeyHash(value: 5)), .fillGivenUp(KeyHash(value: 5), request: 300),
             .fillOver(KeyHash(value: 5), wasHeld: true),
             .fillOver(KeyHash(value: 0), wasHeld: false),

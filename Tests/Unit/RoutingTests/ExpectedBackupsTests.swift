@@ -35,6 +35,14 @@ import Testing
         #expect(bench.paused.isEmpty && route("s:1") != nil)
     }
 
+    @Test func allKeysWaitWhileAJoiningNodeReplaysTheLog() throws {
+        let early = try RoutingTable(bench.table.topology, for: NodeID(99))
+        bench.router.backups.expected.install(early, isFirst: true, at: bench.host.now)
+        #expect(route("row:1") == nil)
+        bench.router.backups.expected.install(bench.table, isFirst: false, at: bench.host.now)
+        #expect(route("row:1") != nil)
+    }
+
     @Test func afterFiveSecondsAWriteIsRefusedWithoutASoftAnswer() {
         #expect(route("s:1") == nil)
         bench.pass(milliseconds: 4_990)

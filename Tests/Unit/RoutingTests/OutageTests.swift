@@ -309,7 +309,7 @@ import Testing
         var router = ClusterRouter(bench.host, id: Bench.member(0).id, bootID: 1)
         var connection = RoutedConnection(1)
         let command = bench.command(isRead ? "get \(key)\r\n" : set)
-        let routes = [0, 100, 250].map { (milliseconds: Int64) in
+        let routes = [0, 900, 150].map { (milliseconds: Int64) in
             bench.host.now = bench.now.advanced(by: .milliseconds(milliseconds))
             router.beginTurn(at: bench.clocks)
             return Array(key.utf8).withUnsafeBytes {

@@ -53,7 +53,8 @@ enum {
 
     NEAR_SEGMENT_BYTES = 1 << 20,
     NEAR_KEY_LIMIT = 250,
-    NEAR_VALUE_LIMIT = 256 << 10,
+    // A segment less the header and the longest key. Older readers ask the node for values over 256 KiB.
+    NEAR_VALUE_LIMIT = NEAR_SEGMENT_BYTES - NEAR_ITEM_BYTES - 256,
 };
 
 /// The values of `NEAR_AT_STATE`. The state is only a hint: copies expire with their lease.

@@ -4,21 +4,21 @@ internal import Primitives
 
 /// A set of numbered slots for each key, at 17 bytes an entry.
 ///
-/// An entry covers one bank of 60 slots, so a key has several entries only if its slots are in
+/// An entry covers one bank of 57 slots, so a key has several entries only if its slots are in
 /// several banks.
 struct HolderTable: Sendable {
     private struct Entry {
         var hash: UInt64 = 0
-        /// The bank in the top four bits and one bit for each of its slots; 0 in an empty entry.
+        /// The bank in the top seven bits and one bit for each of its slots; 0 in an empty entry.
         var slots: UInt64 = 0
 
         var bank: Int { Int(slots >> HolderTable.bankSlots) }
         var bits: UInt64 { slots & (1 << HolderTable.bankSlots - 1) }
     }
 
-    private static let bankSlots = 60
-    /// The number of slots in all 16 banks.
-    static let slotLimit = 16 * bankSlots
+    private static let bankSlots = 57
+    /// The number of slots in all 128 banks.
+    static let slotLimit = 128 * bankSlots
     /// The memory of an entry, including its byte of the filter.
     static let entryBytes = MemoryLayout<Entry>.stride + 1
     /// The smallest capacity that is allocated, unless the limit is lower.
@@ -137,7 +137,7 @@ struct HolderTable: Sendable {
 
     /// Removes `slots` from the entries at `positions`, and calls `visit` with the remaining keys.
     mutating func sweep(_ positions: Range<Int>, removing slots: [Int], visit: (KeyHash) -> Void) {
-        var masks = InlineArray<16, UInt64>(repeating: 0)
+        var masks = InlineArray<128, UInt64>(repeating: 0)
         for slot in slots { masks[slot / Self.bankSlots] |= 1 << (slot % Self.bankSlots) }
         for position in positions {
             // A removal may move another entry to this position.

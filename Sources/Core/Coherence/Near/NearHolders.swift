@@ -43,7 +43,7 @@ public struct NearHolders: Sendable {
         accounts = CopyAccounts(byteLimit: byteLimit / 8, secret: secret)
     }
 
-    /// The number of entries: one for each key, and more for a key with over 60 holders.
+    /// The number of entries: one for each key, and more for a key with over 57 holders.
     public var count: Int { directory.table.count }
     /// The memory of the directory and the accounts, in bytes.
     public var byteCount: Int { directory.table.byteCount + accounts.byteCount }

@@ -1,14 +1,24 @@
 // Passes an owner's reports on its backup, and the leader's changes of backup roles, to the log.
 import Placement
-import Primitives
+public import Primitives
 import Raft
 import SWIM
 
 extension ControlPlaneInstance {
     /// The protection of the chosen keys, as far as this node knows; nil without a cluster.
-    public var protection: Protection? {
-        state.topology.map {
-            Protection($0, state.backups) { $0 == id || swim.member($0)?.status == .alive }
+    public var protection: Protection? { protection(whileRestarting: []) }
+
+    /// Returns the protection, given the members that gossip may suspect for a restart in place.
+    public func protection(whileRestarting restarting: [NodeID]) -> Protection? {
+        state.topology.map { topology in
+            Protection(topology, state.backups) { node in
+                // A successor has the table before its first gossip.
+                guard let status = swim.member(node)?.status else {
+                    return node == id || restart.stage == .arriving
+                }
+                return node == id || status == .alive
+                    || status == .suspect && restarting.contains(node)
+            }
         }
     }
 

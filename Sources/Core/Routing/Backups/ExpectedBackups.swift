@@ -9,13 +9,24 @@ import Primitives
 struct ExpectedBackups {
     var list = BackupList()
     fileprivate var end: Instant?
+    /// The time until which all keys wait, because a joining node is replaying the cluster's log.
+    fileprivate var replayEnd = Instant.distantPast
+
+    /// Records a table; the first that lists a new node has the prefixes of its admission.
+    mutating func install(_ table: RoutingTable, isFirst: Bool, at now: Instant) {
+        if isFirst { replayEnd = now + .seconds(1) }
+        if table.ownIndex != nil { replayEnd = .distantPast }
+    }
 }
 
 extension ClusterRouter {
     /// Returns true if a key is probably chosen, although this loop's table does not list it.
     @inline(never)
     public func isExpectedAsChosen(_ key: UnsafeRawBufferPointer) -> Bool {
-        outages.isReopening && backups.expected.list.contains(key.bytes) && !isChosen(key)
+        outages.isReopening
+            && (now.instant < backups.expected.replayEnd
+                || backups.expected.list.contains(key.bytes))
+            && !isChosen(key)
     }
 
     /// Pauses a client briefly, or returns false if commands have waited as long as for an owner.

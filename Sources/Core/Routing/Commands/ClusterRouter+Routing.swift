@@ -79,7 +79,8 @@ extension ClusterRouter {
             return false
         }
         let number = queue(of: &connection)
-        return forwarder.mustWaitForTable(1, number)
+        forwarder.pause(number, for: .arcs, on: 0)
+        return true
     }
 
     /// Pauses a client briefly and returns true if this node is about to get its key back.

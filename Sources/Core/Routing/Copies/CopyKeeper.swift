@@ -34,8 +34,11 @@ struct CopyKeeper: ~Copyable {
     /// Chooses among the nodes that may answer a read.
     private var choice: ReadChoice
     /// The time at which the next lease has to be renewed.
-    private var nextRenewal = Instant(nanoseconds: 0)
-    /// True during a restart in place, in which the node asks for no read leases.
+    var nextRenewal = Instant(nanoseconds: 0)
+    private var idleRenewals = IdleRenewals()
+    /// True on a guest, whose renewals stand in for a serve lease even if it keeps no copies.
+    private let isGuest: Bool
+    /// True during a stop or a restart in place, in which the node asks for no read leases.
     ///
     /// The old process lets its leases expire. Owners could not recall a lease from the new process
     /// while they replace their links to it, so its admission would wait for that lease to expire.
@@ -45,6 +48,9 @@ struct CopyKeeper: ~Copyable {
         self.host = host
         choice = ReadChoice(balance)
         near = NearKeeper(host)
+        isGuest = host.isGuest
+        // Its first lease link makes a renewal due.
+        if isGuest { nextRenewal = .distantFuture }
     }
 
     /// Recomputes which copies this node should hold after the hot keys or routing table changed.
@@ -192,7 +198,7 @@ struct CopyKeeper: ~Copyable {
     /// Event loop 0 renews the leases for the whole node.
     @inline(__always)
     var renewalDue: Instant? {
-        let needsLeases = !roles.wanted.isEmpty || near?.cells.isEmpty == false
+        let needsLeases = !roles.wanted.isEmpty || near?.cells.isEmpty == false || isGuest
         return needsLeases && host.loop == 0 && !isRestarting ? nextRenewal : nil
     }
 
@@ -213,18 +219,26 @@ struct CopyKeeper: ~Copyable {
 
     @inline(never)
     private mutating func sendRenewals(bootID: UInt64, _ forwarder: inout Forwarder) {
-        guard let table = forwarder.table, case let now = forwarder.now else { return }
+        let now = forwarder.now
         nextRenewal = now + Interval(nanoseconds: ReadSessions.renewalInterval)
+        if isGuest, let end = idleRenewals.postponement(after: host.clientRequests, at: now) {
+            nextRenewal = min(nextRenewal, end)
+            return
+        }
+        guard let table = forwarder.table else { return }
         // Owners cannot send invalidations to a near node's process until the table lists it.
         guard
-            near == nil || now < host.lease.end
+            near == nil || isGuest || now < host.lease.end
                 || table.topology.lists(forwarder.id, bootID: bootID)
         else { return }
         for (place, member) in table.topology.members.enumerated() {
             // A near node keeps a lease with every owner, so that any second read can fetch.
-            let cell = near?.directory(at: place, forwarder.links)?.cell
-            guard let slot = cell ?? roles.wanted.first(where: { $0.owner == place })?.lease,
-                forwarder.openLink(to: member.id) != nil
+            guard forwarder.leaseLink(to: member.id) != nil else { continue }
+            let cell =
+                isGuest
+                ? host.useLeases(of: member.id) { $0.slot(of: member.id) }
+                : near?.directory(at: place, forwarder.links)?.cell
+            guard let slot = cell ?? roles.wanted.first(where: { $0.owner == place })?.lease
             else { continue }
             let (renewal, next) = host.useLeases(of: member.id) {
                 ($0.renewal(slot, bootID: bootID, at: now), $0.entries[Int(slot)].lease.nextRequest)
@@ -232,7 +246,8 @@ struct CopyKeeper: ~Copyable {
             nextRenewal = min(nextRenewal, next)
             guard var renewal else { continue }
             renewal.isNear = cell != nil
-            forwarder.sendMessage(.renewal(renewal), to: member.id)
+            forwarder.sendMessage(.renewal(renewal), toLender: member.id)
+            if isGuest { forwarder.awaitLease(from: member.id, host) }
         }
         near?.tend(&forwarder)
     }

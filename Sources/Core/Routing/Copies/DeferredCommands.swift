@@ -263,7 +263,8 @@ struct DeferredCommands: ~Copyable {
     mutating func tellHolders(_ forwarder: inout Forwarder) {
         for case .invalidate(let holder, let session, let id, let hash) in effects {
             forwarder.sendMessage(
-                .invalidation(.init(session: session, id: id, hash: hash)), to: holder)
+                .invalidation(.init(session: session, id: id, hash: hash)), to: holder, of: session,
+                host)
         }
         effects.removeAll(keepingCapacity: true)
     }

@@ -221,7 +221,10 @@ struct LoopFills {
             note(win, of: request.connection)
         }
         if reads.handleReply(request, reply, &forwarder) {
-            forwarder.sendMessage(.fillAwaited(request.hash), to: owner)
+            let key = forwarder.asGuest == nil ? nil : reads.key(of: request.connection)
+            if forwarder.asGuest != nil && key == nil { return }
+            forwarder.sendMessage(
+                key.map { .fillOfKeyAwaited($0) } ?? .fillAwaited(request.hash), to: owner)
         }
     }
 

@@ -117,6 +117,9 @@ struct WaitingReads: Sendable {
         return false
     }
 
+    /// Returns the key that a connection waits for.
+    func key(of connection: ConnectionNumber) -> [UInt8]? { reads[connection]?.key }
+
     /// Makes a waiting read accept the owner's next reply, even if the key is still not filled.
     mutating func askOnceMore(_ connection: ConnectionNumber) { reads[connection]?.mayWait = false }
 

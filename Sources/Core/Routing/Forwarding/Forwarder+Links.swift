@@ -95,7 +95,7 @@ extension Forwarder {
         return links[number]
     }
 
-    private mutating func append(_ message: [UInt8], to link: UnsafeMutablePointer<Link>) {
+    mutating func append(_ message: [UInt8], to link: UnsafeMutablePointer<Link>) {
         guard link.pointee.state.open != nil, link.pointee.output.unsent < OpenLink.outputLimit
         else { return }
         links.activate(link)

@@ -41,6 +41,10 @@ public struct Forwarder: ~Copyable {
     var outages = OutageState()
     /// The holders that recently refused a read because they had no copy.
     var refusals = HolderRefusals()
+    /// The links that guests have opened.
+    var guests = GuestLinks()
+    /// Nil unless this node is a guest.
+    var asGuest: GuestState?
     /// The time of the current event loop iteration.
     private(set) var now = Instant(nanoseconds: 0)
     /// This node's ID.
@@ -78,13 +82,14 @@ public struct Forwarder: ~Copyable {
             links[number]?.pointee.isRetiring = true
             forgetIfRetired(number)
         }
-        outages.install(table)
+        outages.install(table, isGuest: asGuest != nil)
         self.table = table
         epoch = table.epoch
         for queue in replies.connections.queues where queue.pointee.waitingCount > 0 {
             pause(queue, for: .order)
         }
         unpause(.table) { $0 <= table.epoch }
+        announceTable()
     }
 
     /// Removes a connection; any later replies for it are dropped.
@@ -93,6 +98,7 @@ public struct Forwarder: ~Copyable {
     mutating func disconnect(_ connection: ConnectionNumber) -> Int {
         guard let queue = replies.connections.find(connection) else { return 0 }
         defer { replies.disconnect(connection) }
+        if queue.pointee.isPeer { guests.links[connection] = nil }
         if !queue.pointee.pauses.isEmpty { waits.forgetPauses(of: connection) }
         return -queue.pointee.notedBytes
     }

@@ -14,6 +14,10 @@ public struct LinkTable: ~Copyable {
     /// Maps each member's index in the routing table to its link number, or to -1 for this node
     /// and for the members that it is not linked to.
     private(set) var numbers: [Int] = []
+    /// The same for the second link to each member, which carries a guest's read lease.
+    private(set) var leaseNumbers: [Int] = []
+    /// True on a guest's event loop 0.
+    var hasLeaseLinks = false
     /// The numbers of the links that may have work; a link may have been removed since.
     @usableFromInline private(set) var active: [Int] = []
     /// The time at which an idle link has to compare clocks.
@@ -113,14 +117,26 @@ public struct LinkTable: ~Copyable {
 
     /// Adds links to the new members in `table`, and returns the links that are no longer needed.
     mutating func install(_ table: RoutingTable, effects: inout [RouterEffect]) -> [Int] {
-        let former = numbers
+        let former = numbers + leaseNumbers
+        numbers = link(table, keeping: numbers, &effects)
+        if hasLeaseLinks { leaseNumbers = link(table, keeping: leaseNumbers, &effects) }
+        activateAll()
+        return former.filter { $0 >= 0 && !numbers.contains($0) && !leaseNumbers.contains($0) }
+    }
+
+    /// Returns a link for each member that needs one, from among `former` if possible.
+    private mutating func link(
+        _ table: RoutingTable, keeping former: [Int], _ effects: inout [RouterEffect]
+    ) -> [Int] {
         let isLinked = table.linkedMembers
-        numbers = table.topology.members.enumerated().map { place, member in
+        return table.topology.members.enumerated().map { place, member in
             // An owner that was removed still needs its links to invalidate the near nodes' copies.
             guard isLinked[place] || table.ownIndex == nil else { return -1 }
             let known = former.first { number in
                 self[number]?.pointee.member.id == member.id
                     && self[number]?.pointee.member.peer == member.peer
+                    && (table.ownIndex != nil
+                        || self[number]?.pointee.member.client == member.client)
             }
             if let known { return known }
             guard isLinked[place] else { return -1 }
@@ -129,8 +145,11 @@ public struct LinkTable: ~Copyable {
             effects.append(.connect(link: link))
             return link
         }
-        activateAll()
-        return former.filter { $0 >= 0 && !numbers.contains($0) }
+    }
+
+    /// Returns a guest's lease link to the member with this index.
+    func leaseLink(at place: Int) -> UnsafeMutablePointer<Link>? {
+        hasLeaseLinks ? self[leaseNumbers[place]] : nil
     }
 
     /// Returns the link to the member with this index, or nil if it has no lasting link.

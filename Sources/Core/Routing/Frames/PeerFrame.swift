@@ -37,6 +37,8 @@ public struct PeerFrame: Equatable, Sendable {
         case backupRead
         /// A step of a restart in place; the payload is one byte.
         case restart = 40
+        /// A routing table for a guest; an empty one announces a table, or asks for it.
+        case table
 
         /// True if the frame has commands for its receiver.
         @inlinable

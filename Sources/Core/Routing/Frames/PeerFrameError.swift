@@ -19,6 +19,8 @@ public enum PeerFrameError: Error, Equatable, Sendable {
     case cutCommand
     /// A message cannot be decoded.
     case unreadable
+    /// A guest has sent something that its account does not allow.
+    case forbidden
     /// The peer refused this node for the given reason.
     case refused(String)
 }
@@ -34,6 +36,7 @@ extension PeerFrameError: CustomStringConvertible {
         case .severalCommands: "its request has more than one command"
         case .cutCommand: "its request is incomplete"
         case .unreadable: "it sent a malformed message"
+        case .forbidden: "it sent a message that its account does not allow"
         case .refused(let reason): "it rejected this node: \(reason)"
         }
     }

@@ -13,8 +13,10 @@ public enum PeerVersions {
     public static let oldestRelease = "0.3.0"
     /// The version with backup roles in the table, counts of backups, and receipts of writes.
     public static let lastingBackups: UInt16 = 19
+    /// The version with links from guests, and their messages.
+    public static let guests: UInt16 = 20
     /// The newest version that this release supports; each new message gets a named number here.
-    public static let latest = lastingBackups
+    public static let latest = guests
 
     /// Negotiates the version to use with the sender of `hello`.
     ///

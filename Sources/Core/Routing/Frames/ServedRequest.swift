@@ -22,7 +22,9 @@ public struct ServedRequest: Sendable {
     /// True if the request contains only reads that never wait.
     let isUnordered: Bool
     /// True if the deadline passed during this event loop iteration, so the request must not run.
-    public let isOverdue: Bool
+    ///
+    /// The same goes for the rest of a request whose reply has grown too large.
+    public private(set) var isOverdue: Bool
     /// The epoch before which the sender's address hides values.
     @usableFromInline var addressBound: UInt64 = 0
     /// The node that has sent the request.
@@ -67,6 +69,14 @@ public struct ServedRequest: Sendable {
             return
         }
         header.encode(note: note, into: &reply.bytes)
+    }
+
+    /// Refuses the rest of the request and returns true if too many bytes have been copied.
+    mutating func endIfTooLarge(_ reply: borrowing ReplyBuffer) -> Bool {
+        guard reply.bytes.count - start > Self.joinedReplyBytes else { return false }
+        isOverdue = true
+        refusal = .withheld
+        return true
     }
 
     /// Completes the reply frame, or replaces it with a refusal.
@@ -143,7 +153,7 @@ extension PeerFrame {
         case .request, .unorderedRead, .backupRead:
             return textCount > requestLimit ? .largeRequest : .request
         case .coherence where payloadCount <= requestLimit: return .message
-        case .restart where payloadCount == 1: return .message
+        case .restart where payloadCount == 1, .table where payloadCount == 0: return .message
         case .handOff where payloadCount <= handOffLimit,
             .backup where payloadCount <= handOffLimit:
             return .message

@@ -46,11 +46,11 @@ struct OutageState {
     }
 
     /// Records a new routing table.
-    mutating func install(_ table: RoutingTable) {
+    mutating func install(_ table: RoutingTable, isGuest: Bool = false) {
         isEnabled = table.topology.ring.answersSoftly
         hasBackups = !table.topology.ring.backups.isEmpty
         mayRepeatWrites = table.topology.hasBackupRoles
-        isWatchful = isEnabled || hasBackups
+        isWatchful = isEnabled || hasBackups || isGuest
     }
 
     /// Returns true for a second after the first command that found no routing table.

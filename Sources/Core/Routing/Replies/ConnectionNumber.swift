@@ -85,3 +85,12 @@ public struct ConnectionTable: ~Copyable {
         return queue.pointee.number == number && queue.pointee.client != 0 ? queue : nil
     }
 }
+
+extension ConnectionNumber {
+    /// The number as one word, for modules that do not know this type.
+    var bits: UInt64 { UInt64(generation) << 32 | UInt64(UInt32(bitPattern: place)) }
+
+    init(bits: UInt64) {
+        self.init(place: Int32(truncatingIfNeeded: bits), generation: UInt32(bits >> 32))
+    }
+}

@@ -17,6 +17,8 @@ public import Primitives
 public struct RouterRestart {
     /// The longest wait for another node's answer, after which that node has given up its requests.
     private static let answerTimeout = PendingRequest.timeout
+    /// The same for a guest, which anyone with an account can run.
+    private static let guestTimeout = Interval.milliseconds(200)
     /// The time after the last renewal by which the owners consider a read lease expired.
     private static let readLeaseTimeout =
         Interval(nanoseconds: ReadSessions.longestLease) * 106 / 100
@@ -64,7 +66,7 @@ public struct RouterRestart {
             return sessions.recallAll(at: now)
         }
         for (holder, session) in recalled {
-            forwarder.sendMessage(.recall(session: session), to: holder)
+            forwarder.sendMessage(.recall(session: session), to: holder, of: session, host)
         }
     }
 
@@ -115,10 +117,13 @@ public struct RouterRestart {
             silent = Set(tell(.notice, &forwarder))
             let now = forwarder.now
             let hasCopies = host.useSessions(at: now) { $0.hasOpen(at: now) }
-            return (silent.isEmpty || time >= Self.answerTimeout) && !hasCopies
+            return
+                (silent.allSatisfy { isExcused($0, after: time, forwarder) }
+                || time >= Self.answerTimeout) && !hasCopies
                 && (!hasReadLeases || time >= Self.readLeaseTimeout)
         case .quiescing:
-            return tell(.hold, &forwarder).allSatisfy(silent.contains)
+            let awaited = tell(.hold, &forwarder).filter { !silent.contains($0) }
+            return awaited.allSatisfy { isExcused($0, after: time, forwarder) }
                 && host.allSatisfy { !$0.backups.source.hasUnconfirmedChanges }
                 || time >= Self.answerTimeout
         case .arriving:
@@ -128,6 +133,12 @@ public struct RouterRestart {
             return areOpen || time >= Self.linkTimeout
         case .stopped, .serving: return true
         }
+    }
+
+    private func isExcused(
+        _ link: ConnectionNumber, after time: Interval, _ forwarder: borrowing Forwarder
+    ) -> Bool {
+        time >= Self.guestTimeout && forwarder.guests.links[link] != nil
     }
 
     /// Sends a signal once on each link from another node, and returns those yet to answer.

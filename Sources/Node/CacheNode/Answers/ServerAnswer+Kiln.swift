@@ -15,6 +15,7 @@ extension ServerAnswer {
         {
             return refuse("\(words[0]): write bytes that are no UTF-8 as %XX")
         }
+        if let access = shared.cluster?.guest, answerAsGuest(access) { return }
         switch words.first {
         case "hotkeys" where ["pin", "unpin"].contains(words.dropFirst().first):
             askCluster()
@@ -133,6 +134,10 @@ extension ServerAnswer {
             return refuse("usage: one prefix of at most 250 bytes, percent-encoded")
         }
         guard asked.starts(with: own) else { return refuse("usage: your keys have another prefix") }
+        guard shared.cluster?.guest == nil else {
+            let prefix = words.count == 2 ? [words[1]] : own.isEmpty ? [] : [percentEncoded(own)]
+            return rest = .question(.verb(["usage"] + prefix, mayChange: false))
+        }
         ask(.usage(asked), .usage)
     }
 

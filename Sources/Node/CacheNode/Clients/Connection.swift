@@ -41,7 +41,9 @@ struct Connection: ~Copyable {
     let listener: Int
     let peer: PeerAddress
     /// The ID of the node that connected; nil for a client.
-    let node: NodeID?
+    var node: NodeID?
+    /// The terms of a guest's link; nil for a client or a member.
+    var guest: AcceptedGuest?
     var state: ConnectionState
     var input = InputBuffer()
     /// The bytes of `input` that are reserved for a large value; 0 if there is none.
@@ -75,6 +77,10 @@ struct Connection: ~Copyable {
     /// True if the connection comes from another node.
     @inline(__always)
     var isPeer: Bool { state.isPeer }
+
+    /// True for a member's link, to which the limits on clients do not apply.
+    @inline(__always)
+    var isMember: Bool { isPeer && guest == nil }
 
     /// The ID of this connection's reply queue in the router; nil until the queue is first needed.
     @inline(__always)

@@ -54,7 +54,7 @@ struct ConnectionState: ~Copyable {
     }
 
     /// True if the connection comes from another node.
-    let isPeer: Bool
+    private(set) var isPeer: Bool
     private(set) var phase: Phase
     private(set) var detectedProtocol: DetectedProtocol
     private(set) var partial = PartialCommand()
@@ -392,12 +392,14 @@ struct ClientAccess {
     fileprivate(set) var account: Account? {
         didSet {
             limits = account?.isLimited == true ? account : nil
-            needsPermissionCheck = limits != nil || hasGivenUp || isLoginOffered
+            needsPermissionCheck = isAlwaysChecked
             (region, regionGeneration) = (nil, -1)
         }
     }
     /// The client's account, if that account has restrictions.
     private(set) var limits: Account?
+    /// On a guest, its own account if that has restrictions; it applies to commands on items.
+    fileprivate(set) var guestLimits: Account?
     /// True if the next valid command must pass `checkPermission` before it is executed.
     fileprivate(set) var needsPermissionCheck = false
     /// True if the client hung up after a long wait, so that its values must not be stored.
@@ -416,6 +418,10 @@ struct ClientAccess {
     fileprivate init(requiresLogin: Bool, trustsLocalUsers: Bool) {
         self.trustsLocalUsers = trustsLocalUsers
         self.requiresLogin = requiresLogin
+    }
+
+    fileprivate var isAlwaysChecked: Bool {
+        limits != nil || guestLimits != nil || hasGivenUp || isLoginOffered
     }
 
     /// True if the client has logged in, or does not have to.
@@ -461,6 +467,19 @@ extension ConnectionState {
         if isLoggingIn { phase = .commands }
     }
 
+    /// Makes the connection a guest's link, on which no command is a login.
+    mutating func becomeLink() {
+        isPeer = true
+        access.isLoginOffered = false
+        access.hasGivenUp = false
+    }
+
+    /// Restricts a guest's client to the guest's own account.
+    mutating func limit(to account: Account?) {
+        access.guestLimits = account
+        access.needsPermissionCheck = true
+    }
+
     /// Records that the client hung up after waiting so long that it may have timed out.
     mutating func giveUp() {
         access.hasGivenUp = true
@@ -493,7 +512,7 @@ extension ConnectionState {
     ) -> ProtocolError {
         switch error.reason {
         case .valueTooLarge:
-            let refusal = access.limits?.refusal(of: command, in: bytes, isContinuing: false)
+            let refusal = access.refusal(of: command, in: bytes, isContinuing: false)
             return refusal == nil ? error : ProtocolError(.forbidden, error.recovery)
         case .unknownCommand, .emptyLine:
             guard !isPeer, countError(at: second) > Self.errorLimit else { return error }
@@ -520,10 +539,10 @@ extension ConnectionState {
         _ command: Command, in bytes: UnsafeRawBufferPointer
     ) -> ProtocolError? {
         access.errorCount = 0
-        access.needsPermissionCheck =
-            access.limits != nil || access.hasGivenUp || access.isLoginOffered
+        access.needsPermissionCheck = access.isAlwaysChecked
         let isContinuing = partial.retrieval != nil
-        if let refusal = access.limits?.refusal(of: command, in: bytes, isContinuing: isContinuing)
+        if let refusal = access.refusal(
+            of: command, in: bytes, isContinuing: isContinuing, isLink: isPeer)
         {
             return refusal
         }

@@ -31,11 +31,13 @@ extension LoopClients {
     /// Applies reloaded accounts: closes connections that lost access and updates the permissions
     /// of the rest.
     mutating func reviewAccounts(_ router: inout ClusterRouter) {
+        reviewGuestAccount()
         guard let accounts = shared.accounts else { return }
         let generation = accounts.generation.load(ordering: .acquiring)
         guard generation != encryption.accountGeneration else { return }
         encryption.accountGeneration = generation
         reviewRegions()
+        defer { reviewGuests(&router) }
         for connection in all {
             guard let account = connection.state.access.account else { continue }
             let successor = accounts.successor(of: account)

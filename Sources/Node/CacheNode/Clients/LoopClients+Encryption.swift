@@ -11,6 +11,8 @@ internal import TLS
 struct LoopEncryption {
     /// The workspace shared by the loop's TLS sessions; nil if TLS is off.
     let workspace: TLSWorkspace?
+    /// On a guest, its own account if that has restrictions.
+    var guestAccount: Account?
     /// Connections with input left in their TLS session, which epoll will not report.
     var waiting: [ConnectionPointer] = []
     /// The number of TLS handshake steps run in this event loop iteration.
@@ -19,7 +21,9 @@ struct LoopEncryption {
     var accountGeneration = 0
 
     init(_ shared: NodeShared) {
-        workspace = shared.tls == nil && shared.cluster?.tls == nil ? nil : TLSWorkspace()
+        workspace =
+            shared.tls == nil && shared.cluster?.tls == nil
+                && shared.cluster?.guest?.settings.tls == nil ? nil : TLSWorkspace()
     }
 }
 

@@ -57,7 +57,7 @@ extension LoopClients {
             let bytes = bytes(of: connection, holding, router)
             guard bytes > worst?.bytes ?? 0, let output = connection.state.output,
                 now.second &- output.pointee.progressSecond >= Self.pauseSeconds
-                    || !sparesReaders && !connection.pointee.isPeer
+                    || !sparesReaders && !connection.pointee.isMember
             else { continue }
             worst = (connection, bytes)
         }
@@ -66,7 +66,7 @@ extension LoopClients {
         return true
     }
 
-    private mutating func giveUp(
+    mutating func giveUp(
         _ connection: ConnectionPointer, _ reason: String, _ router: inout ClusterRouter
     ) {
         counters.add(.clientsGivenUp, 1)

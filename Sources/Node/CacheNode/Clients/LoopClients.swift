@@ -173,6 +173,8 @@ struct LoopClients: ~Copyable {
             logsIn: logsIn, startsTLS: isEncrypted,
             trustsLocalUsers: shared.configuration.trustsLocalUsers, at: now.second)
         if hasAccounts && !logsIn { state.offerLogin() }
+        reviewGuestAccount()
+        if let account = encryption.guestAccount { state.limit(to: account) }
         let takesPartialReplies =
             !isPeer
             && shared.configuration.cluster?.partialReplies.includesClient(isUnix: peer.isUnix)
@@ -245,7 +247,10 @@ struct LoopClients: ~Copyable {
             latest = connection.pointee.next
         }
         connection.pointee.next?.pointee.previous = connection.pointee.previous
-        if !connection.pointee.isPeer { shared.clientCount.leave(connection.pointee.peer) }
+        if !connection.pointee.isMember { shared.clientCount.leave(connection.pointee.peer) }
+        if connection.pointee.guest?.pass.isLeaseLink == true, let guest = connection.pointee.node {
+            shared.cluster?.guests.removeLink(of: guest)
+        }
         counters.add(.currentConnections, -1)
         closed.append(connection)
     }

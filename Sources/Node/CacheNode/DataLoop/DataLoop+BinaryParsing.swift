@@ -45,9 +45,9 @@ extension DataLoop {
         case .refused, .complete:
             if isLoggingIn { return parseLoginRequest(window, slot) }
             // Check permissions for oversized writes too, because they delete the old value.
-            let isForbidden = connection.state.access.limits?.forbids(
+            let isForbidden = connection.state.access.forbids(
                 batch.heads[slot], batch.commands[slot], in: windows[window].bytes)
-            if isForbidden == true { batch.heads[slot].refusal = .authenticationError }
+            if isForbidden { batch.heads[slot].refusal = .authenticationError }
             if batch.heads[slot].refusal == nil { return appendRequest(window, slot) }
             refuse(window, slot)
             return true

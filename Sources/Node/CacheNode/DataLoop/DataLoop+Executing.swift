@@ -51,9 +51,12 @@ extension DataLoop {
         if !router.mayBeHot(entry.pointee.hash) || !readHot(entry, connection) {
             executeStep(entry, connection)
         }
-        if clients.reply.count > Self.deliverBytes && router.served == nil {
+        guard clients.reply.count > Self.deliverBytes else { return }
+        if router.served == nil {
             sendGathered()
             clients.deliver(&router)
+        } else if connection.pointee.guest != nil, router.limitServed(clients.reply) {
+            batch.skipRequest(from: entry - batch.entries + 1)
         }
     }
 

@@ -44,10 +44,7 @@ extension DataLoop {
                 router.sendMessage(.account(account), to: node)
             case .explain(let key, let then): then(WhyAnswer.json(key, shared).description)
             case .coolDown(let hashes): router.coolDown(hashes)
-            case .recall(let sessions):
-                for (holder, session) in sessions {
-                    router.sendMessage(.recall(session: session), to: holder)
-                }
+            case .recall(let sessions): router.recall(sessions)
             case .control(let order): obey(order)
             }
         }
@@ -94,6 +91,7 @@ extension DataLoop {
                 bytes += $0.store.statistics.liveBytes
             }
             answer.value = bytes
+        case .returnLeases: router.returnLeases()
         case .evictAll:
             // Unlike `flush_all`, this lets an heir of the memory accept older items from others.
             for shard in 0..<shards.count { shards.withShard(shard) { $0.flush([]) } }

@@ -28,6 +28,10 @@ extension DataLoop {
         case .delete, .metaDelete: return deletePrefix(command, line, connection)
         case .refreshCerts: refreshSecrets(command, connection)
         case .lock, .unlock: askForLock(command, line, connection)
+        case .kiln where command.words(in: line).first == "guest":
+            clients.greet(
+                Array(command.words(in: line).dropFirst()), connection,
+                isLast: windows[window].parsed == windows[window].count, &router)
         default: return answerNodeCommand(command, connection, command.words(in: line))
         }
         return true
@@ -98,7 +102,7 @@ extension DataLoop {
         }
         // A `*` inside the account's own key prefix is not a wildcard. A `noreply` client would not
         // see a refusal and would keep reading the old values, so its `*` is taken literally.
-        let ownBytes = connection.state.access.limits?.prefix.count ?? 0
+        let ownBytes = connection.state.access.narrowestLimits?.prefix.count ?? 0
         guard isSilent || !key.dropLast().dropFirst(ownBytes).contains(UInt8(ascii: "*")) else {
             return clients.refuseFlush("* is allowed only at the end of a prefix", isSilent)
         }
@@ -158,7 +162,7 @@ extension DataLoop {
             ? traffic.allowsWildcardDeletes && command.deletesPrefix(in: bytes)
             : command.verb == .flushAll && command.exptime <= 0
         return isFlush && command.noreply
-            && connection.state.access.limits?.refusal(of: command, in: bytes, isContinuing: false)
+            && connection.state.access.refusal(of: command, in: bytes, isContinuing: false)
                 == nil
     }
 

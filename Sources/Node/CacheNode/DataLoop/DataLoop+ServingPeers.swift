@@ -28,6 +28,9 @@ extension DataLoop {
                     requestLimit: shared.configuration.requestLimitBytes,
                     handOffLimit: NodeConfiguration.handOffLimitBytes)
             } catch { return refusePeer(connection, error) }
+            if purpose == .message, connection.pointee.guest != nil, !GuestPass.accepts(frame) {
+                return refusePeer(connection, .forbidden)
+            }
             if purpose == .largeRequest {
                 guard refuseValue(frame, window) else { return }
                 continue
@@ -133,7 +136,7 @@ extension DataLoop {
             let note = UnsafeRawBufferPointer(
                 start: windows[window].base + (start - frame.noteCount), count: frame.noteCount)
             do throws(PeerFrameError) {
-                try router.applyNote(frame, note, of: node)
+                try router.applyNote(frame, note, of: node, with: connection.pointee.guest?.pass)
             } catch { return refusePeer(connection, error) }
         }
         let isOfReads = windows[window].isAtRead

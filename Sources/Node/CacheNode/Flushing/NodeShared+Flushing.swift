@@ -13,7 +13,7 @@ extension NodeShared {
             return "flushes are switched off on this node (-F)"
         }
         guard allowsFlushes else { return "flushes are switched off on the keys' owners (-F)" }
-        guard let limits = client.state.access.limits else { return nil }
+        guard let limits = client.state.access.narrowestLimits else { return nil }
         guard limits.rights.contains(.flush) else { return "this user may not flush" }
         return prefix.starts(with: limits.prefix) ? nil : "your keys have another prefix"
     }

@@ -77,6 +77,9 @@ struct HotKeyAnswering {
             return complete(request, [(nil, account(of: inquiry, at: now))])
         }
         let own = cluster.member.id
+        guard cluster.guest == nil else {
+            return complete(request, [(own, account(of: inquiry, at: now))])
+        }
         var accounts: [(node: NodeID?, account: CoherenceMessage.Account?)]
         switch request.question {
         case .key(_, let owner): accounts = [(owner, nil)]
@@ -89,6 +92,13 @@ struct HotKeyAnswering {
             asked.node.flatMap { $0 == own ? nil : (receiver: $0, bytes: message) }
         }
         if !payloads.isEmpty { shared.inboxes[0].post(.send(payloads)) }
+        if case .list = request.question {
+            accounts += cluster.guests.all.map { guest in
+                var account = CoherenceMessage.Account(number: inquiry.number)
+                account.load = guest.load
+                return (guest.id, account)
+            }
+        }
         gatherings.begin(request, number: inquiry.number, accounts, at: now)
     }
 

@@ -10,6 +10,7 @@ internal import NodeTransport
 internal import NodeViews
 internal import Placement
 internal import Primitives
+internal import Routing
 internal import Synchronization
 
 /// Merges the event loops' hot-key reports after each sampling interval (sub-window).
@@ -65,7 +66,9 @@ enum HotKeyMerger {
                 return sessions.banned(at: now)
             } ?? []
         let outcome = shared.hotKeys.merge(
-            at: now, table, loops: shared.inboxes.count, pins: pins(shared), banned: banned)
+            at: now, table, loops: shared.inboxes.count, pins: pins(shared), banned: banned,
+            hasGuests: shared.cluster?.guests.isEmpty == false,
+            asGuest: shared.cluster?.guest?.greeting.id)
         let reported = outcome.decisions + outcome.shortages
         log(reported, shared)
         guard let cluster = shared.cluster else { return }
@@ -88,6 +91,9 @@ enum HotKeyMerger {
     private static func act(_ outcome: HotKeyAggregator.Outcome, _ shared: NodeShared) {
         let loop = shared.inboxes[0]
         if let announcement = outcome.announcement { loop.post(.broadcast(announcement)) }
+        if let keys = outcome.hotKeys {
+            for inbox in shared.inboxes { inbox.post(.router(.ownHotKeys(keys))) }
+        }
         if let arc = outcome.arc {
             let count = arc.replicas.count
             shared.logger.notice(

@@ -2,6 +2,7 @@
 internal import Coherence
 internal import DataPlane
 internal import NearRegion
+internal import NodeControl
 internal import NodeTransport
 internal import NodeViews
 internal import Placement
@@ -11,14 +12,16 @@ internal import Primitives
 enum NearKeyReport {
     /// Returns nil if the cluster has no near nodes; call this only on an event loop of the owner.
     static func json(_ key: [UInt8], isHot: Bool, _ shared: NodeShared) -> JSONText? {
-        guard let topology = shared.topology, topology.members.contains(where: \.isNear) else {
+        guard let topology = shared.topology,
+            topology.members.contains(where: \.isNear) || shared.cluster?.guests.isEmpty == false
+        else {
             return nil
         }
         let (hash, shards) = (KeyHash(of: key.span.bytes), shared.shards.access)
         let facts = shards.withShard(shards.shard(of: hash)) {
             $0.rounds.nearFacts(hash, isHot: isHot)
         }
-        let names = facts.holders.compactMap { topology.nearName(of: $0) }.sorted()
+        let names = facts.holders.compactMap { shared.nearName(of: $0) }.sorted()
         var json = JSONText()
         json.add("holder_count", names.count)
         json.add("holders", Array(names.prefix(CoherenceMessage.accountHolderLimit)))

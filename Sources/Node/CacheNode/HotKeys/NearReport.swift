@@ -10,11 +10,11 @@ internal import Synchronization
 
 /// Combines the load reports of all nodes into one description for each near node.
 struct NearReport {
-    private let topology: Topology?
+    private let shared: NodeShared
     private var waits: [NodeID: (writes: Double, nanoseconds: Double)] = [:]
 
     init(_ picture: HotKeyReport, _ shared: NodeShared) {
-        topology = shared.topology
+        self.shared = shared
         for entry in picture.nodes.flatMap({ $0.load?.writeWaits ?? [] }) {
             waits[entry.holder, default: (0, 0)].writes += entry.writes
             waits[entry.holder, default: (0, 0)].nanoseconds += entry.nanoseconds
@@ -23,7 +23,7 @@ struct NearReport {
 
     /// Describes a near node; returns nil for any other node.
     func json(of node: HotKeyReport.Node) -> JSONText? {
-        guard let id = node.id, let name = topology?.nearName(of: id) else { return nil }
+        guard let id = node.id, let name = shared.nearName(of: id) else { return nil }
         let load = node.load?.near
         let reads = load.map { $0.memoryReads + $0.socketReads + $0.forwardedReads }
         func share(_ part: Double?) -> Double? {
@@ -44,16 +44,20 @@ struct NearReport {
     }
 }
 
-extension Topology {
-    /// Returns a member's name if it is a near node.
+extension NodeShared {
+    /// Returns a node's name if it is a near node.
     ///
     /// Its client address would not identify it, because near nodes listen on 127.0.0.1.
     func nearName(of id: NodeID) -> String? {
-        memberIndex(of: id).flatMap { members[$0].isNear ? members[$0].name : nil }
+        if id == ClusterHeat.guests { return "near nodes" }
+        let member = topology.flatMap { table in table.memberIndex(of: id).map { table.members[$0] }
+        }
+        guard let known = member ?? (id == cluster?.member.id ? cluster?.member : nil) else {
+            return cluster?.guests.name(of: id)
+        }
+        return known.isNear ? known.name : nil
     }
-}
 
-extension NodeShared {
     /// The newest topology; nil on a standalone node, and before the node has joined.
     var topology: Topology? { cluster?.table.withLock { $0 }?.topology }
 

@@ -64,7 +64,7 @@ enum WhyAnswer {
     ) -> String? {
         switch KeyArrival(tracked, key, settings: settings, at: shared.clock.now) {
         case .owner: shared.ownerName(of: key.key)
-        case .holder(let id) where shared.topology?.nearName(of: id) == nil:
+        case .holder(let id) where shared.nearName(of: id) == nil:
             shared.clientName(of: id)
         default: nil
         }
@@ -101,7 +101,7 @@ enum WhyAnswer {
         var json = JSONText()
         json.add("node", shared.clientName(of: holder.node))
         json.add("reads_per_s", holder.reads)
-        if let name = shared.topology?.nearName(of: holder.node) { json.add("near_name", name) }
+        if let name = shared.nearName(of: holder.node) { json.add("near_name", name) }
         return json
     }
 

@@ -22,6 +22,7 @@ extension MetricList {
             "kiln_serve_leases_lost_total", "Times the node lost its serve lease.",
             figures.counters.leasesLost)
         gauge("kiln_epoch", "Epoch of this node's newest routing table.", figures.epoch)
+        guard cluster.guest == nil else { return addOutages(cluster) }
         add(
             "kiln_members",
             "Cluster members in each state, including this node."

@@ -82,14 +82,14 @@ extension MetricList {
             state.latest.samplingPeriod)
     }
 
-    /// Adds a series for each holder that is a member now.
+    /// Adds a series for each holder that is a member or a guest now.
     private mutating func addWaits(_ shared: NodeShared) {
         guard let topology = shared.topology, let coherence = shared.coherence else { return }
         // A restarted node has a new ID, and may be listed next to its previous process.
         var sums: [String: (count: Double, seconds: Double)] = [:]
         for waits in coherence.sessions.withLock({ $0.waits }) {
-            guard let member = topology.memberIndex(of: waits.holder) else { continue }
-            let name = topology.members[member].name
+            let member = topology.memberIndex(of: waits.holder).map { topology.members[$0].name }
+            guard let name = member ?? shared.nearName(of: waits.holder) else { continue }
             sums[name, default: (0, 0)].count += Double(waits.invalidations)
             sums[name, default: (0, 0)].seconds += Double(waits.nanoseconds) / 1e9
         }

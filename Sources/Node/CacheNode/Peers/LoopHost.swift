@@ -33,11 +33,13 @@ final class LoopHost: RouterHost {
     var loops: Int { shared.configuration.threads }
     var now: Instant { shared.clock.now }
     var servedRequests: UInt64? { shared.counters[loop][.keys] }
+    var clientRequests: UInt64? { shared.total(.clientKeys) &+ shared.total(.nearReads) }
     var lease: ServeLease { cluster?.lease ?? ServeLease() }
     var leaseCells: LeaseCells? { shared.coherence?.leases.cells }
     var copiesHotKeys: Bool { shared.hotKeys.mode == .on }
     var near: (any NearHost)? { shared.regions }
     var flash: (any FlashDevice)? { shared.shards.flash }
+    var isGuest: Bool { cluster?.guest != nil }
     var count: Int { shards.count }
     var owesDeletes: Bool { outages?.owesDeletes ?? false }
 
@@ -134,6 +136,19 @@ final class LoopHost: RouterHost {
                 cluster: cluster.clusterID.load(ordering: .acquiring), bootID: cluster.bootID)
         case .restartStageEnded(let stage):
             clustered.cluster.post(.restart(.loopEnded(stage, loops: loops)))
+        case .guest(.table(let bytes)): clustered.cluster.post(.table(bytes))
+        case .guest(.serves(let owner, let end)):
+            cluster?.guest?.noteAnswer(of: owner)
+            if end > lease.end {
+                clustered.cluster.setLease(ServeLease(end: end, settled: 0, delivered: 0))
+            }
+        case .guest(.heat(let heat)):
+            shared.counters[loop].add(.peerReports, 1)
+            shared.noteWork()
+            shared.hotKeys.put(heat, of: ClusterHeat.guests)
+        case .guest(.load(let load, let guest)):
+            shared.counters[loop].add(.peerReports, 1)
+            clustered.cluster.guests.record(load, of: guest)
         case .copiesRecalled: clustered.cluster.post(.copiesRecalled)
         case .flushedCopies: clustered.cluster.hasFlushedCopies.store(true, ordering: .releasing)
         }

@@ -22,11 +22,16 @@ final class PeerLink: PeerConnection {
     /// The time at which a reply was last found to become overdue.
     private var overdueAt = Instant.distantPast
 
-    init(_ caller: PeerCaller, to member: Member, _ output: SendBuffer, slot: Int) {
+    init(
+        _ caller: PeerCaller, to member: Member, _ output: SendBuffer, slot: Int,
+        guest: GuestDialer?
+    ) {
         id = member.id
         name = member.name
         self.slot = slot
-        super.init(caller, to: member.peer, number: DataLoop.firstLink + UInt64(slot), output)
+        super.init(
+            caller, to: member.peer, number: DataLoop.firstLink + UInt64(slot), output, guest: guest
+        )
     }
 
     /// Returns true if the link has just received data, so the peer is alive even if a probe

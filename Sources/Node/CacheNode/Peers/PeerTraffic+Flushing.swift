@@ -1,5 +1,6 @@
 // Starts `flush_all` and prefix flushes. The router's `FlushBarrier` delays later commands.
 internal import DataPlane
+internal import Logging
 internal import MemcacheProtocol
 internal import NodeControl
 internal import NodeTransport
@@ -20,7 +21,7 @@ extension PeerTraffic {
             return false
         }
         let delay = command.exptime
-        if let limits = connection.state.access.limits, !limits.prefix.isEmpty {
+        if let limits = connection.state.access.narrowestLimits, !limits.prefix.isEmpty {
             guard delay <= 0 else {
                 return clients.refuseFlush("an account with a prefix flushes at once", isSilent)
             }
@@ -87,6 +88,10 @@ extension PeerTraffic {
             // Do not retry a committed flush, even if some nodes have not confirmed it, because a
             // second flush would remove newer items.
             if answer == .flushed || answer == .flushIncomplete { return shared.flushes.endDue() }
+            if case .refused(let reason) = answer {
+                shared.logger.warning("the cluster has refused a delayed flush_all: \(reason)")
+                return shared.flushes.endDue()
+            }
         } else if !shared.flushes.takeDue(at: now) {
             return
         }

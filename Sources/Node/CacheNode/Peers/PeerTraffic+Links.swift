@@ -66,7 +66,7 @@ extension PeerTraffic {
         let heardAt = shared.clock.now
         link.receivedAt = heardAt
         let version = PeerVersions.newestVersion(in: welcome)
-        if number == 0 {
+        if number == 0, !router.isLeaseLink(link.slot) {
             let way = link.tls == nil ? "" : ", over TLS"
             shared.logger.info("peer \(link.name) reached, protocol \(version)\(way)")
         }
@@ -118,6 +118,9 @@ extension PeerTraffic {
         let shouldLog = link.reset(reason, isExpected: isHeld, at: clients.now.instant)
         router.linkClosed(link.slot)
         carryOut(&clients, &router)
+        if wasOpen && isHeld {
+            shared.cluster?.restart.noteRestart(of: link.id, at: clients.now.instant)
+        }
         if wasOpen { shared.cluster?.post(.linkClosed(link.id)) }
         guard shouldLog, number == 0 else { return }
         shared.logger.warning("peer \(link.name) at \(link.place.text) is unavailable: \(reason)")

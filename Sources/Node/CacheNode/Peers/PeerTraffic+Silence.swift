@@ -25,5 +25,7 @@ extension PeerTraffic {
             }
         }
         shared.publishHealth(of: number, unreachable: unreachable, at: now)
+        clients.reviewGuests(&router)
+        if number == 0 { guestReports.send(shared, at: now, &router) }
     }
 }

@@ -34,6 +34,7 @@ struct PeerTraffic: ~Copyable {
     var nextEpochRequest = Instant(nanoseconds: 0)
     /// The time of the next search for silent links.
     var nextHealthReview = Instant(nanoseconds: 0)
+    var guestReports = GuestReports()
 
     init(_ clients: borrowing LoopClients, _ parser: RequestParser) {
         shared = clients.shared
@@ -146,8 +147,13 @@ struct PeerTraffic: ~Copyable {
         guard let caller, let own = shared.cluster?.member,
             let (member, output) = router.end(ofLink: number)
         else { return }
+        let purpose: GuestGreeting.Purpose = router.isLeaseLink(number) ? .leases : .requests
+        let members = router.table?.topology.members ?? []
+        let dialer = shared.cluster?.guest.map {
+            GuestDialer($0, purpose, to: member, among: members)
+        }
         links[number] = PeerLink(
-            caller, to: member.id == own.id ? own : member, output, slot: number)
+            caller, to: member.id == own.id ? own : member, output, slot: number, guest: dialer)
     }
 }
 

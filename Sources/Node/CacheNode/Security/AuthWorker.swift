@@ -237,6 +237,7 @@ extension NodeShared {
             }
             try tls?.reload(configuration?.tls, at: clock.now)
         }
+        reload("near node's credentials") { () throws(NodeError) in try cluster?.guest?.reload() }
         reload("accounts") { () throws(NodeError) in try accounts?.reload() }
         registerUsagePrefixes()
         reload("cluster keys") { () throws(NodeError) in try cluster?.keyring.reload() }

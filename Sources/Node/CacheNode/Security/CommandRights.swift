@@ -39,6 +39,7 @@ extension Rights {
         switch (verb, words.first) {
         case (.kiln, "flush"): self = .flush
         case (.kiln, "discard-absent"): self = [.stats, .delete]
+        case (.kiln, "guest"): self = []
         case (.kiln, "region"): self = .read
         case (.kiln, "usage"), (.stats, nil), (.stats, "cachedump"), (.lruCrawler, "metadump"),
             (.lruCrawler, "mgdump"):
@@ -49,6 +50,39 @@ extension Rights {
     }
 }
 
+extension ClientAccess {
+    /// The account that decides on a flush: the client's own or, if that adds nothing, the guest's.
+    var narrowestLimits: Account? {
+        guard let limits, let guestLimits else { return limits ?? guestLimits }
+        let addsNothing =
+            limits.rights.contains(.flush) && guestLimits.prefix.starts(with: limits.prefix)
+        return addsNothing ? guestLimits : limits
+    }
+
+    /// Returns the error if the client's account, or a guest's own, forbids a command.
+    func refusal(
+        of command: Command, in bytes: UnsafeRawBufferPointer, isContinuing: Bool,
+        isLink: Bool = false
+    ) -> ProtocolError? {
+        limits?.refusal(of: command, in: bytes, isContinuing: isContinuing, isLink: isLink)
+            ?? guestLimits(on: command, in: bytes)?
+            .refusal(of: command, in: bytes, isContinuing: isContinuing)
+    }
+
+    /// Returns true if either account forbids a binary request.
+    @inline(__always)
+    func forbids(_ head: BinaryHead, _ command: Command, in bytes: UnsafeRawBufferPointer) -> Bool {
+        limits?.forbids(head, command, in: bytes) == true
+            || guestLimits(on: command, in: bytes)?.forbids(head, command, in: bytes) == true
+    }
+
+    @inline(__always)
+    private func guestLimits(on command: Command, in bytes: UnsafeRawBufferPointer) -> Account? {
+        guard let guestLimits else { return nil }
+        return Rights(for: command, in: bytes).isDisjoint(with: .onItems) ? nil : guestLimits
+    }
+}
+
 extension Account {
     /// Checks whether the account may run a command.
     ///
@@ -56,12 +90,15 @@ extension Account {
     ///   - command: The command.
     ///   - bytes: The buffer that contains the command line and keys.
     ///   - isContinuing: True if part of the line has already been executed.
+    ///   - isLink: True on a guest's link, where a failed write leads to an owed delete.
     /// - Returns: The error, if the account may not run the command.
     @inline(never)
     func refusal(
-        of command: Command, in bytes: UnsafeRawBufferPointer, isContinuing: Bool
+        of command: Command, in bytes: UnsafeRawBufferPointer, isContinuing: Bool,
+        isLink: Bool = false
     ) -> ProtocolError? {
-        if rights.isSuperset(of: Rights(for: command, in: bytes)),
+        let mayBeOwed = isLink && command.verb == .metaDelete && rights.contains(.write)
+        if mayBeOwed || rights.isSuperset(of: Rights(for: command, in: bytes)),
             prefix.isEmpty || mayUseKeys(of: command, in: bytes)
         {
             return nil

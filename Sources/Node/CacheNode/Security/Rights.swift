@@ -24,13 +24,17 @@ public struct Rights: OptionSet, Hashable, Sendable {
     ///
     /// It is granted implicitly and cannot be named in the accounts file.
     static let ownStats = Rights(rawValue: 64)
+    /// The right of a near node to keep copies, for which other clients' writes then wait.
+    public static let near = Rights(rawValue: 128)
+    /// The rights that concern items rather than nodes.
+    static let onItems: Rights = [.read, .write, .delete, .flush]
 
     /// The default rights, for a user whose line in the accounts file lists none.
-    static let usual: Rights = [.read, .write, .delete, .flush, .stats, .ownStats]
+    static let usual: Rights = [.read, .write, .delete, .flush, .stats, .ownStats, .near]
 
     private static let names: [(String, Rights)] = [
         ("read", .read), ("write", .write), ("delete", .delete), ("flush", .flush),
-        ("stats", .stats), ("admin", .admin), ("all", [.usual, .admin]),
+        ("stats", .stats), ("near", .near), ("admin", .admin), ("all", [.usual, .admin]),
     ]
 
     /// Parses a list such as `read,write`; fails if a name is unknown.
@@ -73,7 +77,7 @@ final class Account: Sendable {
         let hasList = rights != nil
         // By default, a user with a prefix cannot see statistics about other users' keys.
         var rights =
-            rights ?? (prefix.isEmpty ? .usual : [.read, .write, .delete, .flush, .ownStats])
+            rights ?? (prefix.isEmpty ? .usual : [.onItems, .ownStats, .near])
         if rights.contains(.stats) { rights.insert(.ownStats) }
         self.rights = rights
         self.prefix = prefix

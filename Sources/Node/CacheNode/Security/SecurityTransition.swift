@@ -72,7 +72,7 @@ final class SecurityTransition: Sendable {
     @discardableResult
     func review(_ connection: ConnectionPointer, _ shared: NodeShared, at second: UInt32) -> Bool {
         let isPlain = connection.pointee.tls == nil
-        if let node = connection.pointee.node {
+        if connection.pointee.isMember, let node = connection.pointee.node {
             guard isPlain, let tls = shared.cluster?.tls else { return true }
             let name = shared.topology?.members.first { $0.id == node }?.name
             record(.peerTLS, name ?? connection.pointee.peer.hostText, at: second)

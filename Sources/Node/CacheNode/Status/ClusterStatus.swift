@@ -37,6 +37,11 @@ struct ClusterStatus {
     let checks: [StatusCheck]
 
     init(_ facts: StatusFacts) {
+        if var check = facts.guestCheck {
+            check.topic = "serving"
+            checks = [check]
+            return
+        }
         let topics: [(String, [StatusCheck])] = [
             ("serving", facts.serving), ("resilience", facts.resilience),
             ("freshness", facts.freshness), ("hot-keys", [facts.heat]),

@@ -22,10 +22,11 @@ struct NodeConcerns: OptionSet, Sendable {
     static let noLease = Self(rawValue: 512)
     static let duplicateWrites = Self(rawValue: 1_024)
     static let fullMemory = Self(rawValue: 16_384)
-    // These three describe how clients connect, and are no problems by themselves.
+    // These four describe how clients connect, and are no problems by themselves.
     static let remoteClients = Self(rawValue: 2_048)
     static let plainClients = Self(rawValue: 4_096)
     static let noPasswords = Self(rawValue: 8_192)
+    static let trustedNetwork = Self(rawValue: 32_768)
 }
 
 extension NodeConcerns {
@@ -49,7 +50,11 @@ extension NodeConcerns {
         let isLoginOptional = shared.transition.allowsAnonymous
         // A reload can require a login that was optional at the start.
         if shared.accounts == nil ? !exposed.withoutLogin.isEmpty : isOpen && isLoginOptional {
-            insert(.noLogin)
+            // An address on all interfaces may reach further than the operator meant.
+            let isPrivate = shared.listeners.allSatisfy {
+                $0.isLocal || PeerAddress(numbers: $0.name).isPrivate
+            }
+            insert(shared.accounts == nil && isPrivate ? .trustedNetwork : .noLogin)
         }
         if !exposed.unencrypted.isEmpty { insert(.plainPasswords) }
         if isOpen { insert(.remoteClients) }

@@ -22,6 +22,9 @@ extension NodeShared {
         let hanging = hangingLoops
         guard hanging.isEmpty else { return "stuck event loops: \(hanging)" }
         guard let cluster = cluster else { return nil }
+        if let guest = cluster.guest {
+            return guest.reasonNotReady(hasLease: clock.now < cluster.lease.end)
+        }
         guard cluster.table.withLock({ $0 != nil }) else {
             return "the node has not joined a cluster yet"
         }

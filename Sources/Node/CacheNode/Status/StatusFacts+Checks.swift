@@ -118,6 +118,9 @@ extension StatusFacts {
 
     /// The way in which clients are kept out, if no node is open to strangers.
     private var access: String {
+        guard !nodes.contains(where: { $0.concerns.contains(.trustedNetwork) }) else {
+            return "Anyone on the private network can connect without a login (--insecure)."
+        }
         let reporting = nodes.filter { $0.load != nil }
         guard reporting.allSatisfy({ $0.load?.health != nil }) else {
             // Kiln 0.3.0 does not report which.

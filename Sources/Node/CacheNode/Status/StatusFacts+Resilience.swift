@@ -53,7 +53,7 @@ extension StatusFacts {
             return .warning(
                 "The loss of one voter would stop the cluster.",
                 count.voters < 3
-                    ? "A cluster needs three nodes with a data directory to survive that."
+                    ? "A cluster needs three running nodes with a data directory to survive that."
                     : "Only \(able.count) of \(count.voters) voters run and have a working disk."
             )
         }

@@ -26,7 +26,7 @@ extension StatusFacts {
         let owners = roster.expected
         let all =
             owners <= 1 ? "The node is" : owners == 2 ? "Both nodes are" : "All \(owners) nodes are"
-        let near = topology?.members.count(where: \.isNear) ?? 0
+        let near = guestCount + (topology?.members.count(where: \.isNear) ?? 0)
         let others = near == 0 ? "" : ", with \(Self.count(near, "near node"))"
         return [.ok("\(all) serving\(others).")]
     }
@@ -140,7 +140,8 @@ extension StatusFacts {
             .warning(
                 "Some nodes cannot reach each other.",
                 "\(Self.list(pairs)). Requests between them fail. Check the firewalls and the"
-                    + " network for their peer ports.")
+                    + " network for their peer ports"
+                    + (guestCount > 0 ? " and client ports." : "."))
         ]
     }
 

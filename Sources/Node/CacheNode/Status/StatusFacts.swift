@@ -40,6 +40,10 @@ struct StatusFacts {
     /// The cluster's figures; nil on a standalone node.
     var cluster: ClusterMetrics?
     var nodes: [Node] = []
+    /// On a guest, the finding on its links, which is all that it knows.
+    var guestCheck: StatusCheck?
+    /// The number of guests that are connected to this node.
+    var guestCount = 0
     /// The routing table in use; nil without one.
     var topology: Topology?
     /// The costliest loss of a machine; nil if it is not known.
@@ -64,6 +68,9 @@ extension StatusFacts {
     /// known.
     init(_ shared: NodeShared, _ report: HotKeyReport?) {
         reasonNotReady = shared.reasonNotReady
+        guestCheck = shared.cluster?.guest?.check(
+            reasonNotReady: reasonNotReady, wantsCopies: shared.regions != nil)
+        guestCount = shared.cluster?.guests.all.count ?? 0
         cluster = shared.cluster?.metrics.withLock { $0 }
         let (own, table) = (
             shared.cluster?.member.id, shared.cluster?.table.withLock { $0 }?.gate.table
@@ -77,6 +84,9 @@ extension StatusFacts {
         if report != nil { worstLoss = topology.flatMap(shared.health.worstLoss) }
         nodes = loads.compactMap { id, load in
             guard let table, let index = id.flatMap(table.topology.memberIndex) else {
+                if let id, let name = shared.cluster?.guests.name(of: id) {
+                    return Node(id: id, name: name, isNear: true, load: load)
+                }
                 // Any other node has left the table since it was asked.
                 guard id == own else { return nil }
                 let member = shared.cluster?.member

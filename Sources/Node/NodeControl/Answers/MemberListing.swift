@@ -74,12 +74,15 @@ package struct MemberListing {
     var hasMajority = true
     var silentVoters: [String] = []
     var remedy: String?
+    /// The near nodes that are no members.
+    var guests: [JSONText] = []
 
     package init(_ members: [Entry]) { self.members = members }
 
     package var json: JSONText {
         var json = header.json
         json.add("members", members.map(\.json))
+        if !guests.isEmpty { json.add("near_nodes", guests) }
         json.add("has_majority", hasMajority)
         json.add("silent_voters", silentVoters)
         json.add("remedy", optional: remedy)

@@ -19,7 +19,7 @@ extension ControlThread {
 
     /// Changes the list of prefixes, or describes the backups if there are no `words`.
     func backup(_ words: [String], _ request: ControlRequest) {
-        guard let topology = instance.topology, let protection = instance.protection else {
+        guard let topology = instance.topology, let protection = protection else {
             return complete(request, .unavailable(text(.noCluster)))
         }
         guard let action = words.first else {
@@ -156,7 +156,13 @@ extension ControlThread {
 
     /// The lines of `stats cluster` about outages.
     var outageStatistics: [(String, String)] {
-        let answers = Self.word(instance.topology?.ring.answersSoftly == true)
+        Self.outageStatistics(of: cluster, instance.topology)
+    }
+
+    static func outageStatistics(of cluster: ClusterShared, _ topology: Topology?) -> [(
+        String, String
+    )] {
+        let answers = word(topology?.ring.answersSoftly == true)
         return cluster.outages.use { ledger in
             [
                 ("outage_answers", answers), ("soft_answers", "\(ledger.earlyAnswers)"),

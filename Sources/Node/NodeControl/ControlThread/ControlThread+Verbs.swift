@@ -165,6 +165,7 @@ extension ControlThread {
         var listing = MemberListing(all.map { member($0.0, $0.1) })
         let voters = voterCount
         listing.header = header
+        listing.guests = cluster.guests.json
         listing.hasMajority = voters.isMajority
         listing.silentVoters = voters.silent
         listing.remedy = voters.isMajority ? nil : voters.remedy

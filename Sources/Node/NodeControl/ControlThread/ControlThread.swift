@@ -222,6 +222,11 @@ final class ControlThread {
         carryOut(effects)
     }
 
+    /// The protection of the backed-up keys, which a member's restart in place does not lower.
+    var protection: Protection? {
+        instance.protection(whileRestarting: cluster.restart.restartingMembers(at: now))
+    }
+
     // MARK: Mail
 
     private func readMail() {
@@ -251,6 +256,7 @@ final class ControlThread {
                 step(.heatCounted(operations: operations, arcs: arcs))
             case .decided(let decisions, let owner, let isActedOn):
                 for decision in decisions { note(decision, by: owner, isActedOn: isActedOn) }
+            case .table: assertionFailure("a member gets its tables from the log")
             case .restart(let input): step(.restart(input))
             case .leave:
                 evictItemsToBeForgotten()

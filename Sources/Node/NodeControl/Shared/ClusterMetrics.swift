@@ -166,7 +166,7 @@ extension ClusterMetrics {
         let basis = (index: instance.appliedIndex, down: down.map(\.name))
         if problems.protectionBasis.map({ $0 != basis }) ?? true {
             problems.protectionBasis = basis
-            problems.protection = instance.protection.flatMap { $0.prefixes.isEmpty ? nil : $0 }
+            problems.protection = control.protection.flatMap { $0.prefixes.isEmpty ? nil : $0 }
         }
         firstShare.update(instance, at: control.now)
     }

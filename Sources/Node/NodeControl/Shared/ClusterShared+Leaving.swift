@@ -25,6 +25,7 @@ extension ClusterShared {
             wait { answers.contains { $0.value == nil } }
             return answers.compactMap(\.value)
         }
+        if member.isNear { node.send(.returnLeases, loop: 0) }
         outages.use { $0.beginStop() }
         let end = node.clock.now.advanced(by: .seconds(configuration.deliveringSeconds))
         wait { outages.owesDeletes && node.clock.now < end }
@@ -107,7 +108,7 @@ extension ClusterConfiguration {
 
     /// The time for hand-offs at a stop, without and with the extensions while they are running.
     var drainMilliseconds: ClosedRange<Int> {
-        let isExtended = !hasDrainTimeout && getenv("NOTIFY_SOCKET") != nil
+        let isExtended = drainTimeout == nil && getenv("NOTIFY_SOCKET") != nil
         return drainSeconds * 1_000...(isExtended ? Self.managedDrainSeconds : drainSeconds) * 1_000
     }
 

@@ -71,8 +71,19 @@ package enum ControlMail: Sendable {
     case decided([CoherenceMessage.Decision], by: NodeID, isActedOn: Bool)
     /// A step of a restart in place.
     case restart(OwnRestart.Input)
+    /// An owner has sent this guest an encoded routing table.
+    case table([UInt8])
     /// Leave the cluster.
     case leave
+}
+
+/// A serve lease that any thread can read without a lock.
+private struct LeaseParts: ~Copyable {
+    /// The end, in nanoseconds of the node's clock.
+    let end = Atomic<Int64>(0)
+    let settled = Atomic<UInt64>(0)
+    let delivered = Atomic<UInt64>(0)
+    let isReopening = Atomic(false)
 }
 
 /// The state that a clustered node's threads share.
@@ -92,11 +103,11 @@ package final class ClusterShared: Sendable {
     /// The queue length above which droppable messages are rejected.
     private static let mailLimit = 4_096
 
-    /// End of the serve lease, in nanoseconds of the node's clock.
-    private let leaseEnd = Atomic<Int64>(0)
-    private let settledEpoch = Atomic<UInt64>(0)
-    private let deliveredHandOff = Atomic<UInt64>(0)
-    private let isReopening = Atomic(false)
+    private let leaseParts = LeaseParts()
+    /// This node's way into the cluster if it is a guest; nil on a member.
+    package let guest: GuestAccess?
+    /// The guests that are connected to this node.
+    package let guests = GuestBook()
     /// Flushes that clients of this node have asked for.
     package let flushes = InFlightFlushes()
     /// Set if other nodes may hold copies of items invalidated by the latest flushes.
@@ -131,8 +142,10 @@ package final class ClusterShared: Sendable {
     package let hasEnded = Atomic<Bool>(false)
 
     init(
-        _ configuration: ClusterConfiguration, member: Member, bootID: UInt64, loops: Int
+        _ configuration: ClusterConfiguration, member: Member, bootID: UInt64, loops: Int,
+        guest: GuestAccess? = nil
     ) throws(NodeError) {
+        self.guest = guest
         ranges = RangeStatistics(loops: loops)
         samples = SharedSamples(loops: loops)
         self.configuration = configuration
@@ -167,18 +180,18 @@ package final class ClusterShared: Sendable {
     /// settled epoch, and `settled` and `delivered` never go back.
     package var lease: ServeLease {
         var lease = ServeLease(
-            end: Instant(nanoseconds: leaseEnd.load(ordering: .acquiring)),
-            settled: settledEpoch.load(ordering: .acquiring),
-            delivered: deliveredHandOff.load(ordering: .acquiring))
-        lease.isReopening = isReopening.load(ordering: .acquiring)
+            end: Instant(nanoseconds: leaseParts.end.load(ordering: .acquiring)),
+            settled: leaseParts.settled.load(ordering: .acquiring),
+            delivered: leaseParts.delivered.load(ordering: .acquiring))
+        lease.isReopening = leaseParts.isReopening.load(ordering: .acquiring)
         return UnsafeSwitches.active.lease(lease)
     }
 
     package func setLease(_ lease: ServeLease) {
-        isReopening.store(lease.isReopening, ordering: .releasing)
-        settledEpoch.store(lease.settled, ordering: .releasing)
-        deliveredHandOff.store(lease.delivered, ordering: .releasing)
-        leaseEnd.store(lease.end.nanoseconds, ordering: .releasing)
+        leaseParts.isReopening.store(lease.isReopening, ordering: .releasing)
+        leaseParts.settled.store(lease.settled, ordering: .releasing)
+        leaseParts.delivered.store(lease.delivered, ordering: .releasing)
+        leaseParts.end.store(lease.end.nanoseconds, ordering: .releasing)
     }
 
     // MARK: From event loops to the control thread
@@ -189,7 +202,7 @@ package final class ClusterShared: Sendable {
         mailbox.post(mail) { waiting in
             guard waiting.count >= Self.mailLimit else { return true }
             return switch mail {
-            case .linkClosed, .request, .replicate, .heatCounted, .decided: false
+            case .linkClosed, .request, .replicate, .heatCounted, .decided, .table: false
             default: true
             }
         }

@@ -3,7 +3,7 @@ internal import ControlPlane
 internal import Glibc
 internal import NodeTransport
 internal import Placement
-internal import Primitives
+package import Primitives
 package import Routing
 internal import Storage
 internal import Synchronization
@@ -60,6 +60,20 @@ package final class SharedRestart: Sendable {
     /// True if clients are known to use a server list.
     private let hasServerLists = Atomic(false)
     private let abandonsCluster = Atomic<Bool>(false)
+    /// The times by which other members' successors are due.
+    private let successors = Mutex<[NodeID: Instant]>([:])
+
+    /// Records that a member has closed its links for a restart in place.
+    package func noteRestart(of member: NodeID, at now: Instant) {
+        successors.withLock { $0[member] = now.advanced(by: RestartStage.longestPause) }
+    }
+
+    func restartingMembers(at now: Instant) -> [NodeID] {
+        successors.withLock { due in
+            due = due.filter { now < $0.value }
+            return Array(due.keys)
+        }
+    }
 
     /// Carries out an effect of the control plane, and returns true if that has stopped for good.
     func carryOut(_ effect: OwnRestart.Effect, on node: any ControlledNode) -> Bool {

@@ -100,6 +100,16 @@ package struct PeerAddress: Sendable {
         }
     }
 
+    /// True for an address of a private network (RFC 1918 and RFC 4193).
+    package var isPrivate: Bool {
+        let (first, second) = (words.0 & 0xFF, words.0 >> 8 & 0xFF)
+        return switch family {
+        case .ipv4: first == 10 || first == 172 && second >> 4 == 1 || first == 192 && second == 168
+        case .ipv6: first >> 1 == 0x7E
+        case .unix, .unknown: false
+        }
+    }
+
     /// True for the wildcard address, `0.0.0.0` or `::`.
     package var isWildcard: Bool {
         (family == .ipv4 || family == .ipv6) && words.0 == 0 && words.1 == 0

@@ -19,7 +19,7 @@ package struct PeerFailure: Error {
     /// Creates a failure with the given reason.
     package init(_ reason: String) { self.reason = reason }
 
-    fileprivate init(mismatch reason: String) { (self.reason, isMismatch) = (reason, true) }
+    init(mismatch reason: String) { (self.reason, isMismatch) = (reason, true) }
 
     fileprivate init(code: Int32) { reason = NodeError.text(code) }
 }
@@ -67,7 +67,9 @@ open class PeerConnection {
     @usableFromInline final let outgoing: SendBuffer
     private let caller: PeerCaller
     /// The address of the peer.
-    package final let place: NodeAddress
+    package final private(set) var place: NodeAddress
+    /// A guest's way in through the client port; nil on a member.
+    package final let guest: GuestDialer?
     /// The connection's epoll identifier, or nil to use its descriptor.
     private let number: UInt64?
     /// The resolved address used in the latest attempt.
@@ -97,8 +99,9 @@ open class PeerConnection {
     /// Creates a closed connection; call ``open(at:)`` to connect.
     package init(
         _ caller: PeerCaller, to place: NodeAddress, number: UInt64? = nil,
-        _ output: SendBuffer = SendBuffer()
+        _ output: SendBuffer = SendBuffer(), guest: GuestDialer? = nil
     ) {
+        self.guest = guest
         outgoing = output
         self.caller = caller
         self.place = place
@@ -116,6 +119,7 @@ open class PeerConnection {
 
     /// Starts a nonblocking connection attempt.
     package final func open(at now: Instant) throws(PeerFailure) {
+        if let guest { place = guest.address }
         target = caller.resolver.address(of: place.host, port: place.port)
         guard let target else {
             unresolvedSince = unresolvedSince ?? now
@@ -187,6 +191,13 @@ open class PeerConnection {
 
     /// Starts the TLS handshake, or sends the greeting if the link is not encrypted.
     private func begin() throws(PeerFailure) {
+        if let guest, guest.usesTLS {
+            tls = caller.workspace.flatMap(guest.makeSession)
+            guard tls?.handshake(descriptor) == true else {
+                throw PeerFailure("cannot start a TLS handshake")
+            }
+            return state = .securing
+        }
         guard let tls = caller.tls, !isPlain else { return sayHello() }
         self.tls = caller.workspace.flatMap { PeerHandshake.begin(tls, $0, descriptor) }
         guard self.tls != nil else { throw PeerFailure("cannot start a TLS handshake") }
@@ -194,6 +205,15 @@ open class PeerConnection {
     }
 
     private func secure(asOneOf names: [String], at now: Instant) throws(PeerFailure) {
+        if guest != nil {
+            guard tls?.hasReceived == true || PeerTLS.isSession(descriptor) != false else {
+                throw PeerFailure(mismatch: "it does not use TLS: remove --ca-file")
+            }
+            _ = try receive(Self.greetingRoom)
+            guard tls?.isReady == true else { return }
+            sayHello()
+            return try transmit()
+        }
         guard let tls = caller.tls, let stream = self.tls else { return }
         switch PeerHandshake.step(tls, stream, descriptor, asOneOf: names) {
         case .waiting: return
@@ -215,6 +235,10 @@ open class PeerConnection {
     // MARK: Greeting
 
     private func sayHello() {
+        if let command = guest?.begin() {
+            state = .greeting
+            return output.append(command.span.bytes)
+        }
         let mark = caller.keyring.hasKey ? [] : PeerGreeting.keylessMark
         let greeting = PeerGreeting(
             cluster: caller.cluster(), bootID: caller.bootID, purpose: caller.purpose,
@@ -233,7 +257,10 @@ open class PeerConnection {
     }
 
     private func receiveGreeting() throws(PeerFailure) -> Progress {
-        guard try receive(Self.greetingRoom) else { return .waiting }
+        do throws(PeerFailure) {
+            guard try receive(Self.greetingRoom) else { return .waiting }
+        } catch { throw guest?.explain(error) ?? error }
+        if let guest, state == .greeting, try !logIn(guest) { return .waiting }
         while input.count >= PeerFrame.headerBytes, let base = input.base {
             guard let frame = PeerFrame(at: base), frame.payloadCount <= 1_024 else {
                 throw PeerFailure(wrongProtocolMessage)
@@ -247,6 +274,24 @@ open class PeerConnection {
             if state == .open { return .opened(frame) }
         }
         return .waiting
+    }
+
+    /// Answers a line of the client protocol, and returns true if the welcome comes next.
+    private func logIn(_ guest: GuestDialer) throws(PeerFailure) -> Bool {
+        let bytes = UnsafeRawBufferPointer(start: input.base, count: input.count)
+        guard let end = bytes.firstIndex(of: UInt8(ascii: "\n")) else {
+            guard bytes.count < Self.greetingRoom else { throw PeerFailure(wrongProtocolMessage) }
+            return false
+        }
+        let next = try guest.answer(String(decoding: bytes[..<end].dropLast(), as: UTF8.self))
+        input.consume(end + 1)
+        guard let next else {
+            state = .proving
+            return true
+        }
+        output.append(next.span.bytes)
+        try transmit()
+        return false
     }
 
     private func handleGreetingFrame(
@@ -264,6 +309,7 @@ open class PeerConnection {
             guard PeerVersions.newestVersion(in: frame) >= PeerVersions.oldest else {
                 throw PeerFailure(mismatch: PeerVersions.objection(to: frame))
             }
+            try guest?.accept(payload, in: caller.cluster())
             state = .open
             greeting = nil
             failures = 0
@@ -361,10 +407,12 @@ open class PeerConnection {
     /// The failure that corresponds to the current `errno`.
     private var failure: PeerFailure {
         let code = errno
-        guard code == EPROTO, let stream = tls, let tls = caller.tls else {
+        guard code == EPROTO, let stream = tls else {
             return PeerFailure(code: code)
         }
-        return PeerFailure(mismatch: tls.explanation(of: stream.failure))
+        return PeerFailure(
+            mismatch: caller.tls?.explanation(of: stream.failure) ?? "TLS failed: \(stream.failure)"
+        )
     }
 
     // MARK: Closing
@@ -386,12 +434,14 @@ open class PeerConnection {
         isPlain = false
         outgoing.removeAll()
         input.release()
+        if guest?.fail(reason, at: now) == true { failures = 0 }
         let wait = min(Self.longestRetry, Self.shortestRetry << Int64(min(failures, 7)))
         failures += 1
         due = now.advanced(by: .nanoseconds(Int64.random(in: wait / 2...wait)))
         lastFailure = reason
         let isEarly = unresolvedSince.map { now < $0.advanced(by: Self.resolvingTime) } ?? false
-        guard loggedReason != reason, !isEarly, !isExpected else { return false }
+        // A guest tries several addresses, and logs them together.
+        guard loggedReason != reason, !isEarly, !isExpected, guest == nil else { return false }
         loggedReason = reason
         return true
     }

@@ -3,10 +3,14 @@
 package import Coherence
 internal import HotKeys
 internal import Placement
-internal import Primitives
+package import Primitives
 
 /// Tracks the load reports and hot key announcements that a node exchanges with other nodes.
 package struct ClusterHeat: Sendable {
+    /// The sender under which the reports of all guests are added up.
+    package static let guests = NodeID(0)
+    /// The maximum number of keys in that sum.
+    private static let guestKeyLimit = 4_096
     /// The maximum number of reports waiting to be merged.
     private static let reportLimit = 4_096
     /// An upper bound on the requests or bytes that any node can serve in a quarter of a second.
@@ -25,7 +29,10 @@ package struct ClusterHeat: Sendable {
     ///
     /// `window` counts traffic by event loop, so each node is added to it as an extra loop.
     private var nodes: [NodeID] = []
+    /// The index of each key in the sum of the guests' reports.
+    private var guestKeys: [[UInt8]: Int] = [:]
     private var lastAnnounced: [CoherenceMessage.HotKey] = []
+    private var lastKeys: [[UInt8]] = []
     /// The quarter seconds since the last announcement, initially high so that the first
     /// announcement is sent at once.
     private var subWindowsSinceAnnouncement = Self.idleSubWindows
@@ -50,7 +57,32 @@ package struct ClusterHeat: Sendable {
             heat.keys[place].lockFreeHits = min(heat.keys[place].lockFreeHits, heat.operations)
             heat.keys[place].bytes = min(heat.keys[place].bytes, heat.bytes)
         }
-        reports.append((node, heat))
+        guard node == Self.guests else { return reports.append((node, heat)) }
+        let place = reports.firstIndex { $0.node == node } ?? reports.count
+        if place == reports.count {
+            reports.append((node, .init(operations: 0, bytes: 0, keys: [])))
+        }
+        Self.add(heat, to: &reports[place].heat, &guestKeys)
+    }
+
+    private static func add(
+        _ heat: CoherenceMessage.Heat, to sum: inout CoherenceMessage.Heat,
+        _ places: inout [[UInt8]: Int]
+    ) {
+        guard sum.operations < countLimit, sum.bytes < countLimit else { return }
+        sum.operations += heat.operations
+        sum.bytes += heat.bytes
+        for key in heat.keys {
+            if let place = places[key.key] {
+                sum.keys[place].reads += key.reads
+                sum.keys[place].hits += key.hits
+                sum.keys[place].lockFreeHits += key.lockFreeHits
+                sum.keys[place].bytes += key.bytes
+            } else if places.count < guestKeyLimit {
+                places[key.key] = sum.keys.count
+                sum.keys.append(key)
+            }
+        }
     }
 
     /// Merges the last quarter second of reports from all nodes, and returns the traffic of this
@@ -75,6 +107,7 @@ package struct ClusterHeat: Sendable {
             window.add(Self.report(heat, at: now), loop: loops + place)
         }
         reports.removeAll()
+        guestKeys = [:]
         var (latest, shown) = window.close(at: now)
         latest.keys.removeAll { !table.owns($0.key) }
         shown.keys.removeAll { !table.owns($0.key) }
@@ -182,11 +215,18 @@ package struct ClusterHeat: Sendable {
         return CoherenceMessage(sender: own, body: .hotKeys(hot)).protobuf
     }
 
+    /// Returns this node's hot keys for its guests, or nil if they are the same as last time.
+    mutating func changedKeys(_ policy: PromotionPolicy) -> [[UInt8]]? {
+        let keys = policy.hotKeys.sorted { $0.hash < $1.hash }.map(\.key)
+        return exchange(&lastKeys, with: keys) == keys ? nil : keys
+    }
+
     /// Returns the announced holders of one of this node's keys, with the read rate each serves.
     package func holders(of hash: UInt64) -> [CoherenceMessage.Account.Holder] {
         guard let key = lastAnnounced.first(where: { $0.hash.value == hash }) else { return [] }
         let seconds = Double(answered.count * Int(HotKeyDetector.subWindowNanoseconds)) / 1e9
-        return key.holders.map { holder in
+        let hasGuests = answered.joined().contains { $0.hash == hash && $0.node == Self.guests }
+        return (key.holders + (hasGuests ? [Self.guests] : [])).map { holder in
             var reads = 0.0
             for part in answered {
                 for entry in part where entry.hash == hash && entry.node == holder {

@@ -47,6 +47,8 @@ package final class HotKeyAggregator: Sendable {
         package var reports: [(receiver: NodeID, bytes: [UInt8])] = []
         /// An announcement of this node's hot keys, to send to all other nodes.
         package var announcement: [UInt8]?
+        /// This node's hot keys, sorted, if they have changed.
+        package var hotKeys: [[UInt8]]?
         /// A change to the replicas of one of this node's arcs.
         package var arc: ArcHeat.Change?
         /// The node's load, to send to the leader.
@@ -148,7 +150,8 @@ package final class HotKeyAggregator: Sendable {
     /// - Returns: The decisions made and the messages to send to other nodes.
     package func merge(
         at now: Instant, _ table: RoutingTable?, loops: Int,
-        pins: [PromotionPolicy.Pin] = [], banned: [NodeID] = []
+        pins: [PromotionPolicy.Pin] = [], banned: [NodeID] = [],
+        hasGuests: Bool = false, asGuest guest: NodeID? = nil
     ) -> Outcome {
         let waiting = reports.withLock { waiting in
             defer { waiting = [] }
@@ -173,7 +176,8 @@ package final class HotKeyAggregator: Sendable {
                     state.epoch = table.epoch
                 }
                 state.policy.pins = pins.filter { table.owns($0.key) }.sorted { $0.hash < $1.hash }
-                evaluate(waiting, loops: loops, table, at: now, &state, &outcome)
+                evaluate(
+                    waiting, loops: loops, table, hasGuests: hasGuests, at: now, &state, &outcome)
                 // Send reports in observe mode too, because owners need all counts to log their
                 // decisions.
                 outcome.reports = state.cluster.reports(
@@ -181,9 +185,13 @@ package final class HotKeyAggregator: Sendable {
                 if mode == .on {
                     outcome.announcement = state.cluster.announcement(
                         state.policy, table, own: own, banned: banned)
+                    outcome.hotKeys = state.cluster.changedKeys(state.policy)
                     outcome.shortages = Self.shortages(
                         table, owner: index, banned: banned, at: now, &state)
                 }
+            } else if let guest {
+                outcome.reports =
+                    table.map { state.cluster.reports(of: latest, [], $0, own: guest) } ?? []
             } else {
                 state.policy.step(latest, decisions: &outcome.decisions)
             }
@@ -216,7 +224,7 @@ package final class HotKeyAggregator: Sendable {
     /// Evaluates this node's keys and arcs using their cluster-wide traffic.
     private func evaluate(
         _ waiting: [(loop: Int, report: LoopReport)], loops: Int, _ table: RoutingTable,
-        at now: Instant, _ state: inout State, _ outcome: inout Outcome
+        hasGuests: Bool, at now: Instant, _ state: inout State, _ outcome: inout Outcome
     ) {
         let (loopReports, heats) = (Self.joined(waiting), state.cluster.reports.map(\.heat))
         var (judged, shown) = state.cluster.merge(waiting, loops: loops + 1, table, at: now)
@@ -227,7 +235,8 @@ package final class HotKeyAggregator: Sendable {
         state.shown = shown
         state.policy.settings = PromotionSettings(
             nodes: table.topology.members.count { $0.weight > 0 })
-        state.policy.settings.hasNearCaches = table.topology.members.contains { $0.weight == 0 }
+        state.policy.settings.hasNearCaches =
+            hasGuests || table.topology.members.contains { $0.weight == 0 }
         state.policy.step(judged, decisions: &outcome.decisions)
         outcome.arc = state.arcs.step(
             loopReports, heats, judged, hot: state.policy.hotKeys, table)

@@ -26,7 +26,7 @@ struct BackupAnswer: ClusterAnswer {
 
         var text: String {
             guard items > 0 else { return "none match \(printable(prefix))" }
-            return "\(items) of \(printable(prefix)), \(copies) with a second copy"
+            return "\(items) of \(printable(prefix)), \(copies) with a backup"
         }
     }
 

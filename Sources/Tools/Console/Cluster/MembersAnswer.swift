@@ -33,13 +33,17 @@ package struct MembersAnswer: ClusterAnswer {
         }
     }
 
+    /// A near node that is no member.
+    struct NearNode: Decodable { let name, address: String }
+
     package let members: [Member]
+    let nearNodes: [NearNode]?
     let leader, remedy: String?
     let hasMajority: Bool?
     /// True if the table has a column for the version, which scripts for 0.2.0 do not expect.
     var isWide = false
 
-    private enum CodingKeys: CodingKey { case members, leader, remedy, hasMajority }
+    private enum CodingKeys: CodingKey { case members, nearNodes, leader, remedy, hasMajority }
 
     /// The advice for a cluster in which most voters run, but none is elected.
     private static let leaderlessAdvice = """
@@ -52,7 +56,12 @@ package struct MembersAnswer: ClusterAnswer {
 
     var heading: [(name: String, value: String)] {
         if let remedy { return [("majority", "none: \(printable(remedy))")] }
-        return leader == nil ? [("if this lasts", Self.leaderlessAdvice)] : []
+        guard leader != nil else { return [("if this lasts", Self.leaderlessAdvice)] }
+        guard let nearNodes else { return [] }
+        let shown = nearNodes.prefix(8).map { printable("\($0.name) at \($0.address)") }
+        let rest = nearNodes.count - shown.count
+        let more = rest > 0 ? " and \(rest) more (see -o json)" : ""
+        return [("near nodes", shown.joined(separator: ", ") + more)]
     }
 
     var rows: Table? {

@@ -73,7 +73,7 @@ struct ConfigCommand: ParsableCommand {
             let settings = try ServeStart.checked(
                 ServeSettings(file: ConfigurationFile(path: file)))
             do {
-                let node = try settings.nodeConfiguration(cores: ServeStart.cores)
+                let node = try Self.node(of: settings)
                 try CacheNodeMain.check(node)
                 for warning in ServeStart.warnings(for: node) + ServiceUser.warnings(for: node) {
                     printError("kiln: \(printable(file)): warning: \(warning)")
@@ -86,6 +86,18 @@ struct ConfigCommand: ParsableCommand {
                 try Terminal.write(
                     "\(printable(file)): \(settings.settings.count) settings, all valid\n")
             }
+        }
+
+        /// Returns the configuration, with the defaults of `kiln near` if the file is for that.
+        private static func node(of settings: ServeSettings) throws -> NodeConfiguration {
+            guard settings.settings["servers"] != nil else {
+                return try settings.nodeConfiguration(cores: ServeStart.cores)
+            }
+            let words = try NearCommand.arguments(settings.arguments, environment: [:]).words
+            var node = try ServeCommand.parse(words).nodeConfiguration(cores: ServeStart.cores)
+            // The socket's directory is created at the start.
+            node.unixSocketPath = nil
+            return node
         }
     }
 }

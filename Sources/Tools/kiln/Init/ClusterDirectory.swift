@@ -29,7 +29,7 @@ struct ClusterDirectory {
             }
             let files =
                 plan.clients == .nearNodes
-                ? Self.nearNodeFiles(plan, secrets) : try secrets.clientFiles()
+                ? try Self.nearNodeFiles(plan, secrets) : try secrets.clientFiles()
             if !files.isEmpty { try batch.create(folder: appPath, with: files) }
         }
     }
@@ -83,14 +83,18 @@ struct ClusterDirectory {
     }
 
     /// Returns the folder for application machines with a near node, which is the same for all.
-    private static func nearNodeFiles(_ plan: ClusterPlan, _ secrets: ClusterSecrets) -> [NewFile] {
+    private static func nearNodeFiles(_ plan: ClusterPlan, _ secrets: ClusterSecrets)
+        throws(InitError) -> [NewFile]
+    {
         let settings = [
-            "# Written by `kiln init`; see kiln-near(1).", "join = \(plan.hostList)",
-            "cluster-key-file = /etc/kiln/cluster.key",
+            "# Written by `kiln init`; see kiln-near(1).", "servers = \(plan.hostList)",
         ]
-        let files = [
-            NewFile("near.conf", lines: settings), NewFile("cluster.key", secrets.clusterKey),
+        let login = [
+            "account = app", "password-file = /etc/kiln/app.password", "ca-file = /etc/kiln/ca.pem",
         ]
+        let files =
+            try [NewFile("near.conf", lines: settings + (plan.isTrusted ? [] : login))]
+            + secrets.clientFiles()
         return files + [InstallScript.forNearNode(installing: files.map(\.name))]
     }
 

@@ -11,7 +11,7 @@ struct ClusterSecrets {
     }
 
     /// The accounts of a new cluster, with their rights.
-    private static let accounts = [("admin", "all"), ("app", "read,write,delete,flush,stats")]
+    private static let accounts = [("admin", "all"), ("app", "read,write,delete,flush,stats,near")]
     /// The size of a cluster key, and the random bytes in a password.
     private static let (keyBytes, passwordBytes) = (32, 16)
     /// The maximum size of a file with secrets, which is enough for thousands of accounts.

@@ -32,7 +32,10 @@ struct NextSteps {
     }
 
     private func starting(_ nodes: [PlannedNode]) -> [String] {
-        ["Install the package on each node, open TCP and UDP port 21211 between them, and run:"]
+        [
+            "Open TCP port 11211 to clients, and TCP and UDP port 21211 between the nodes.",
+            "Install the package on each node, and run:",
+        ]
             + nodes.map(installing)
     }
 
@@ -56,7 +59,9 @@ struct NextSteps {
                 "Point clients at \(NearCommand.defaultPath), \(timeout)",
             ]
         case .serverList:
+            let wait = ["With backups, clients need a timeout of 4 s, or they leave stale values."]
             return ["Give every client this server list, in this order:", servers] + login
+                + (plan.backups.isEmpty ? [] : wait)
         case .balancer:
             return [
                 "Balance TCP over these nodes, and check /readyz on their port 31211:", servers,

@@ -18,6 +18,8 @@ final class ClusterLink {
     let member: NodeID
     /// The machine that the member's address leads to.
     let receiver: Int
+    /// The terms of a guest's link.
+    var guest: (id: NodeID, pass: GuestPass)?
     var state = State.down
     /// True while a drill keeps the link from reconnecting.
     var isBlocked = false

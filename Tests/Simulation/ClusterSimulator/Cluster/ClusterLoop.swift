@@ -97,7 +97,8 @@ final class ClusterLoop {
     init(_ address: LoopAddress, _ id: NodeID, _ memory: ClusterMemory) {
         self.address = address
         host = ClusterHost(memory, loop: address.loop, of: WholeCluster.loopsPerNode)
-        router = ClusterRouter(host, id: id, bootID: address.bootID)
+        router = ClusterRouter(
+            host, id: memory.guestID ?? id, bootID: memory.guestID?.value ?? address.bootID)
         router.readsBeforeCopying = 1
     }
 
@@ -135,6 +136,7 @@ final class ClusterLoop {
             forget(old.number)
         }
         let peer = ClusterPeer(link, connection, from: sender, &router)
+        if let (guest, pass) = link.guest { router.admit(guest, pass, over: peer.number) }
         peers.append(peer)
         ends[peer.number] = .peer(peer)
         return peer

@@ -18,6 +18,8 @@ final class ClusterMemory: NearHost {
     /// A near node's fetches, which must exist before its routers do, and its shared memory.
     var fetches: NearFetches?
     var regions: [NearMemory] = []
+    /// The process's ID if it is a guest, which must be known before its routers exist.
+    var guestID: NodeID?
     var progress = HandOffProgress()
     var flash: ClusterFlash?
     /// The deletes that the process owes.

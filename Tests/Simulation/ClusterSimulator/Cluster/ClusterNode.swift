@@ -41,6 +41,8 @@ final class ClusterNode {
     var flash: ClusterFlash?
     /// The state that waits for the next process, during a restart in place.
     var handover: Handover?
+    /// Nil on a member's machine.
+    var guest: ClusterGuest?
     /// The version of an upgraded node, which is above the oldest even if no message is new.
     static let upgradedVersion = max(PeerVersions.latest, PeerVersions.oldest + 1)
     /// The newest peer protocol version of the installed release; it changes only at a start.
@@ -56,8 +58,11 @@ final class ClusterNode {
         files = RaftFiles(segmentLimit: segmentLimit)
     }
 
+    /// True if clients can connect; a guest listens only once it has a table.
+    var takesClients: Bool { process.map { guest == nil || $0.tables.topology != nil } ?? false }
+
     var name: String { generation == 0 ? "m\(index)" : "m\(index)-\(generation)" }
-    var id: NodeID { Member.id(ofName: name) }
+    var id: NodeID { guest?.id ?? Member.id(ofName: name) }
 }
 
 /// A process, whose state is lost when it ends.

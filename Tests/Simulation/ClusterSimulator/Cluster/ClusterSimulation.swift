@@ -39,6 +39,7 @@ enum ClusterSimulation {
                 try cluster.settle(within: tables, "a healed cluster stays whole")
                 try cluster.judgeLocks()
                 try cluster.judgeDebts()
+                try cluster.retireGuests()
             }
             // The drills expect that no item is lost by itself.
             guard !options.hasFlash else { return report(on: &cluster, violation: nil) }

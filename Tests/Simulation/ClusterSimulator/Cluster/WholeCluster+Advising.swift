@@ -32,7 +32,7 @@ extension WholeCluster {
         for key in keys.indices {
             let (bytes, hash) = (keys[key], hashes[key])
             let owner = Int(table.route(bytes.span.bytes, hash).owner)
-            let holders = nodes.filter {
+            let holders = nodes.withGuests.filter {
                 $0.id != hotKeys[owner].owner && isHolder(key, $0.index)
             }.map(\.id)
             // Keys without holders may still be replicated with their arc.
@@ -43,5 +43,9 @@ extension WholeCluster {
             hotKeys[owner].keys.append(.init(hash: hash, holders: holders))
         }
         loop.router.learn(hotKeys)
+        guard options.hasGuests, let own = table.ownIndex else { return }
+        let hot = keys.indices.filter { key in hotKeys[own].keys.contains { $0.hash == hashes[key] }
+        }
+        loop.router.handleMail(.ownHotKeys(hot.map { keys[$0] }))
     }
 }

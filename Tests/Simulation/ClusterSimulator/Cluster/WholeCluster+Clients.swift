@@ -107,7 +107,7 @@ extension WholeCluster {
         if let lure, nodes[lure].process != nil, choices.chance(permille: 500) {
             return connect(number, to: lure)
         }
-        guard let index = choices.pick(nodes.indices.filter { nodes[$0].process != nil }) else {
+        guard let index = choices.pick(nodes.withGuests.filter(\.takesClients))?.index else {
             return nil
         }
         return connect(number, to: index)

@@ -74,7 +74,7 @@ extension WholeCluster {
     func judgeCopies(ofFlushedKeysOf index: Int, _ process: ClusterProcess) throws(Finding) {
         for key in keys.indices {
             let own = process.shards[key % Self.shardsPerNode]
-            for holder in nodes where holder.index != index {
+            for holder in nodes.withGuests where holder.index != index {
                 guard let other = holder.process,
                     case let shard = other.shards[key % Self.shardsPerNode],
                     let copy = shard.copy(of: keys[key]),

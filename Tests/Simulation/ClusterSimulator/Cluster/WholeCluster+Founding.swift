@@ -45,7 +45,7 @@ struct FoundingPlan {
     /// The number of nodes that the founders wait for.
     var expectedCount: Int { roles.indices.count(where: expects) }
 
-    func isNear(_ index: Int) -> Bool { !roles.isEmpty && roles[index] == .near }
+    func isNear(_ index: Int) -> Bool { roles.indices.contains(index) && roles[index] == .near }
 
     func ownsNothing(_ index: Int) -> Bool {
         isNear(index) || !roles.isEmpty && roles[index] == .expectsWithoutWeight

@@ -37,6 +37,7 @@ extension WholeCluster {
 
     mutating func makeTrouble() {
         isAtPeace = false
+        for guest in nodes.guests { world.schedule(.start(machine: guest.index), after: 1) }
         // Leaving and rejoining take twelve seconds if the messages are lost.
         lastLeave = world.now + (Int64(options.seconds) - 12) * 1_000_000_000
         scheduleDisturbance()
@@ -52,7 +53,8 @@ extension WholeCluster {
         guard !isAtPeace else { return }
         scheduleDisturbance()
         world.note("world: \(kind) for \(lasting / 1_000_000) ms")
-        let targets = NetworkTrouble.Targets(machines: Array(nodes.indices), focus: leader)
+        let targets = NetworkTrouble.Targets(
+            machines: Array(nodes.withGuests.indices), focus: leader)
         if let trouble = NetworkTrouble(kind, targets, lasting: lasting, world: &world, &havoc) {
             return begin(.network(trouble), lasting: lasting)
         }
@@ -148,7 +150,7 @@ extension WholeCluster {
         for loop in process.loops {
             for connection in loop.connections { closed(connection) }
         }
-        for node in nodes {
+        for node in nodes.withGuests {
             guard let other = node.process else { continue }
             for loop in other.loops {
                 let owner = LoopAddress(
@@ -217,7 +219,8 @@ extension WholeCluster {
         world.note("world: peace")
         for number in troubles.indices { relieve(number) }
         // Clogged messages keep their arrival time, and later stream data waits for them.
-        let held = max(nodes.map(\.machine.pausedUntil).max() ?? 0, lastArrivals.max() ?? 0)
+        let held = max(
+            nodes.withGuests.map(\.machine.pausedUntil).max() ?? 0, lastArrivals.max() ?? 0)
         world.network.changeAll { $0 = Link() }
         for node in nodes {
             node.machine.failsNextSync = false

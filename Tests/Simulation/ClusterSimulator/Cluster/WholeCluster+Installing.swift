@@ -23,7 +23,7 @@ extension WholeCluster {
         try tellLoops(next, on: node, process)
     }
 
-    private mutating func tellLoops(
+    mutating func tellLoops(
         _ news: TableUpdate, on node: ClusterNode, _ process: ClusterProcess
     ) throws(Finding) {
         let (topology, former) = (news.topology, process.news)
@@ -129,7 +129,7 @@ extension WholeCluster {
         let address = LoopAddress(machine: index, bootID: process.bootID, loop: 0)
         for (holder, session) in process.memory.sessions.recallAll(at: clock(of: index)) {
             world.coverage.add(.recalls)
-            process.loops[0].router.sendMessage(.recall(session: session), to: holder)
+            process.loops[0].router.recall([(holder, session)])
         }
         wake(address, after: 1_000)
     }

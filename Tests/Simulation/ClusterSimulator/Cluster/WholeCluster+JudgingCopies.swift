@@ -26,7 +26,7 @@ extension WholeCluster {
     /// Checks that an owner changes a key only when no copy of it is servable, in true time.
     func judgeChange(of key: Int, on index: Int) throws(Finding) {
         try judgeNearCopies(ofChanged: key, on: index)
-        for holder in nodes where holder.index != index {
+        for holder in nodes.withGuests where holder.index != index {
             guard let (lease, session) = servableCopy(of: key, on: holder) else { continue }
             let left = lease.end.nanoseconds - clock(of: holder.index).nanoseconds
             throw Finding(
@@ -125,7 +125,7 @@ extension WholeCluster {
             let word = bytes.span.bytes
             guard !oldest.isOwn(oldest.route(word, KeyHash(of: word))) else { continue }
             try judgeNearCopies(ofLost: key, by: index, process)
-            for holder in nodes where holder.index != index {
+            for holder in nodes.withGuests where holder.index != index {
                 guard let other = holder.process,
                     let copy = other.shards[key % Self.shardsPerNode].copy(of: keys[key]),
                     other.leases.entries[Int(copy.owner)].owner == nodes[index].id,

@@ -14,6 +14,7 @@ extension WholeCluster {
             let receiver = machine(at: SWIMInstance.Address(member.peer.text))
         else { return }
         let link = ClusterLink(number: number, member: member.id, receiver: receiver, output)
+        link.guest = pass(for: number, of: loop)
         while loop.slots.count <= number { loop.slots.append(nil) }
         loop.slots[number] = link
         open(link, loop.address)
@@ -30,10 +31,11 @@ extension WholeCluster {
     mutating func closeLinksToPreviousProcesses(_ loop: ClusterLoop) throws(Finding) {
         guard let topology = loop.gate?.table.topology else { return }
         for member in topology.members {
-            guard let link = loop.links.first(where: { $0.member == member.id }),
-                link.state == .open, link.receiverBootID < member.bootID
-            else { continue }
-            try drop(link, loop)
+            let links = loop.links.filter { $0.member == member.id }
+            for link in links.prefix(loop.host.isGuest ? 2 : 1)
+            where link.state == .open && link.receiverBootID < member.bootID {
+                try drop(link, loop)
+            }
         }
     }
 

@@ -58,7 +58,9 @@ extension WholeCluster {
             world.coverage.add(.nearFetches, UInt64(note.fetches.count))
             if note.release != nil { world.coverage.add(.ownCopiesReleased) }
             if note.repeated != nil { world.coverage.add(.writesRepeated) }
-            try frame.note.withUnsafeBytes { try loop.router.applyNote(header, $0, of: frame.node) }
+            try frame.note.withUnsafeBytes {
+                try loop.router.applyNote(header, $0, of: frame.node, with: frame.link.guest?.pass)
+            }
         } catch { throw Finding("messages survive their encoding", "\(frame.note): \(error)") }
     }
 
@@ -96,7 +98,7 @@ extension WholeCluster {
 
     /// Checks that an owner changes a key only when no program can read a copy of it.
     func judgeNearCopies(ofChanged key: Int, on index: Int) throws(Finding) {
-        for holder in nodes {
+        for holder in nodes.withGuests {
             guard let near = nearCopies(of: key, on: holder).first else { continue }
             throw Finding(
                 "a key changes when all its copies have ended",
@@ -127,7 +129,7 @@ extension WholeCluster {
     /// Checks that programs can read no copy that a process gave out of a key that it has lost.
     func judgeNearCopies(ofLost key: Int, by index: Int, _ process: ClusterProcess) throws(Finding)
     {
-        for holder in nodes {
+        for holder in nodes.withGuests {
             for near in nearCopies(of: key, on: holder)
             where holder.process?.leases.entries[near.copy.cell].owner == nodes[index].id
                 && near.copy.session >= ReadSessions.firstNumber(forBootID: process.bootID)

@@ -252,6 +252,7 @@ extension WholeCluster {
         case .itemsRestamped(let epoch):
             world.schedule(
                 .itemsRestamped(loop.address, epoch: epoch), after: delays.within(5_000...500_000))
+        case .guest(let news): try take(news, loop, process)
         case .flushedCopies: if !has(.copiesOutliveFlushes) { process.hasFlushedCopies = true }
         case .restartStageEnded(let stage): try noteEnd(of: stage, loop, process)
         case .admitted:
@@ -319,7 +320,7 @@ extension WholeCluster {
             world.coverage.add(.fetches)
             world.coverage.add(copy.item == nil ? .fetchesRefused : .copiesKept)
         case .acknowledged: world.coverage.add(.orders)
-        case .lease(let lease) where lease.grant.nanoseconds == 0:
+        case .lease(let lease) where lease.grant.nanoseconds <= ReadSessions.renewalInterval:
             world.coverage.add(.leasesWithheld)
         default: break
         }

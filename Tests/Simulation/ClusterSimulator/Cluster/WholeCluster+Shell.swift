@@ -39,6 +39,7 @@ extension WholeCluster {
     mutating func start(_ index: Int) throws(Finding) {
         let node = nodes[index]
         guard !node.machine.isUp, !isShuttingDown else { return }
+        guard node.guest == nil else { return try startGuest(node) }
         node.machine.start(at: world.now, &havoc)
         node.isDiskFull = false
         pool.starts[index] = world.now
@@ -90,7 +91,7 @@ extension WholeCluster {
         _ input: ControlPlaneInstance.Input, on index: Int, at time: Instant? = nil
     ) throws(Finding) {
         let node = nodes[index]
-        guard let process = node.process else { return }
+        guard let process = node.process, node.guest == nil else { return }
         var effects: [ControlPlaneInstance.Effect] = []
         process.lastStep = time ?? clock(of: index)
         let voters = process.control.raft.configuration.voters

@@ -35,7 +35,7 @@ struct WholeCluster {
     let copyPermille: Int
 
     var world: World<ClusterAction>
-    var nodes: [ClusterNode] = []
+    var nodes = ClusterMachines()
     var ledger: PromiseLedger
     var softAnswers = SoftAnswerLedger()
     var pool: PoolLedger
@@ -133,7 +133,7 @@ struct WholeCluster {
         ledger = PromiseLedger(keys: count)
         fences = FenceLedger(keys: count)
         lastArrivals = Array(repeating: 0, count: options.nodes * options.nodes)
-        world = World(machines: options.nodes, seed: options.seed, isTraced: options.isTraced)
+        world = World(machines: options.machines, seed: options.seed, isTraced: options.isTraced)
         plan = FaultPlan(
             kinds: Self.disturbances, random: SeededGenerator(seed: options.seed, purpose: 27),
             meanGap: Self.meanGap)
@@ -153,6 +153,7 @@ struct WholeCluster {
         assignFounders()
         assignItemFiles()
         assignReleases()
+        addGuests()
     }
 
     /// Draws small limits and short timeouts, so that a short run reaches all of them.
@@ -273,6 +274,7 @@ struct WholeCluster {
         guard until <= world.now else {
             return world.schedule(action, after: until - world.now + 1)
         }
+        if nodes[index].guest != nil { return try tickGuest(nodes[index], action) }
         try step(.tick, on: index)
         try continueStop(of: index)
         if let process = nodes[index].process, process.bootID == bootID,
@@ -303,7 +305,7 @@ struct WholeCluster {
         return true
     }
 
-    private func controlRestsUntil(on index: Int) -> Int64 {
+    func controlRestsUntil(on index: Int) -> Int64 {
         max(nodes[index].machine.pausedUntil, nodes[index].process?.controlRestsUntil ?? 0)
     }
 

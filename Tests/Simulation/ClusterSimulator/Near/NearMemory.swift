@@ -102,7 +102,7 @@ final class NearMemory: MirroredRegion {
             (pages.counts + seen).initializeMemory(
                 as: UInt8.self, repeating: 0, count: Self.shape.countsBytes - seen)
         }
-        let value = [UInt8](repeating: 0xEE, count: RegionShape.valueLimit)
+        let value = [UInt8](repeating: 0xEE, count: Int(NEAR_SEGMENT_BYTES) / 4)
         // Three values fit in each of the two segments.
         for _ in 0..<7 {
             fillers += 1

@@ -76,6 +76,8 @@ public enum CoverageEvent: Int, CaseIterable, Sendable {
     // Backups
     case repliesHeld, writesBackedUp, backupReads, backupsStuck, backupMessagesDelayed
     case valuesDemoted, valuesRead, valuesLoaded, valuesLost, flashStalls, flushesDuringReads
+    case guestsStarted, guestsCloned, guestsKilled, guestsStopped, guestsPaused, guestLinksLost
+    case guestCopies
     case valuesMoved, changesDuringMoves, flushesDuringMoves, movesCutShort
     case machinesLostWithBackups, ownersLostWithWrites, forgottenKeysChosen, backupNodesLagging
     /// Machines that were lost during a planned event, and writes that were sent again.
@@ -184,5 +186,11 @@ extension CoverageEvent {
         .fencedWrites, .lateWritesRefused, .tokensLostWithOwners, .leasesOutlived,
         .locksRenewedLate, .readsAtLaggingLeaders, .evictedItemsDeleted, .handOffsStalled,
 
+    ]
+
+    /// The events that runs with guests must meet.
+    public static let guests: [CoverageEvent] = [
+        .guestsStarted, .guestsCloned, .guestsKilled, .guestsStopped, .guestsPaused,
+        .guestLinksLost, .guestCopies,
     ]
 }

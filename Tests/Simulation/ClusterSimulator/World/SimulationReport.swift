@@ -18,6 +18,10 @@ public struct SimulationOptions: Sendable {
     public var hasBackups = false
     /// True if every simulated node has a disk for evicted values.
     public var hasFlash = false
+    /// True if near nodes that are no members take part during the faults.
+    public var hasGuests = false
+    /// The number of members and guests.
+    var machines: Int { nodes + (hasGuests ? ClusterGuest.count : 0) }
 
     /// Creates the options for one run.
     public init(

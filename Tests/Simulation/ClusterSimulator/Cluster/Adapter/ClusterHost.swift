@@ -27,6 +27,7 @@ final class ClusterHost: RouterHost {
 
     var near: (any NearHost)? { memory.fetches == nil ? nil : memory }
     var flash: (any FlashDevice)? { memory.flash }
+    var isGuest: Bool { memory.guestID != nil }
     var count: Int { memory.shards.count }
     var owesDeletes: Bool { memory.outages.count > 0 }
     var leaseCells: LeaseCells? { memory.leases.cells }

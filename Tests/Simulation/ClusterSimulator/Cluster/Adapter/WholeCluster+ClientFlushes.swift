@@ -90,6 +90,10 @@ extension WholeCluster {
     mutating func ask(_ flush: ClientFlush, _ action: ClusterAction) throws(Finding) {
         let (index, prefix) = (flush.loop.machine, flush.operation.prefix)
         guard process(flush.loop) != nil, !postponeControl(action, for: index) else { return }
+        // A guest passes the flush to a member.
+        guard flush.hasSucceeded == nil,
+            let index = nodes[index].guest == nil ? index : reachableMember(from: index)?.index
+        else { return end(flush, hasSucceeded: false) }
         flush.operation.executions = 1
         flush.operation.executedAt = world.now
         try self.flush(
@@ -98,7 +102,7 @@ extension WholeCluster {
 
     /// Records that a flush has succeeded or failed, and wakes its node's loops.
     mutating func end(_ flush: ClientFlush, hasSucceeded: Bool) {
-        guard let process = process(flush.loop) else { return }
+        guard let process = process(flush.loop), flush.hasSucceeded == nil else { return }
         flush.hasSucceeded = hasSucceeded
         process.memory.flushes.end(flush.number)
         process.memory.clientFlushes.removeAll { $0 === flush }

@@ -124,6 +124,9 @@ extension WholeCluster {
                 try loop.router.handleMessage(
                     frame.header, $0, of: frame.node, over: peer.number, answer: &loop.reply.bytes)
             }
+        } catch PeerFrameError.forbidden where frame.link.guest?.pass.prefix.isEmpty == false {
+            // Such a guest's clients ask for keys outside its prefix on purpose.
+            return
         } catch { throw Finding("messages survive their encoding", "\(frame.header): \(error)") }
         try judge(frame, answer: Array(loop.reply.bytes.unsafeBytes[start...]), loop)
     }

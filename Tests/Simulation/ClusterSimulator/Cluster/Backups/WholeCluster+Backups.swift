@@ -217,11 +217,25 @@ extension WholeCluster {
                 "a backup that has missed changes does not count",
                 "table \(epoch) backs up key-\(key) again, from epoch \(role.bound.epoch)")
         }
+        if before.topology.hasBackupRoles, let old {
+            try judgePlannedChange(of: key, withRoles: old.roles, from: before, to: after)
+        }
         let owner = before.topology.members[Int(before.route(bytes.span.bytes, hash).owner)]
         let next = after.topology.members[Int(after.route(bytes.span.bytes, hash).owner)]
         let members = after.topology.members
         let keepsItems = members.contains {
             $0.id == owner.id && ($0.bootID == owner.bootID || $0.heirOf == owner.bootID)
+        }
+        // A crashed owner may have a change that it never sent.
+        if after.topology.hasBackupRoles, next.id == owner.id, next.bootID != owner.bootID,
+            !next.restartedInPlace,
+            after.backup(of: bytes.span.bytes, hash)?.roles.contains(where: {
+                $0.state == .complete
+            }) == true
+        {
+            throw Finding(
+                "a backup that has missed changes does not count",
+                "table \(epoch) trusts the backup of key-\(key) after \(owner.name) has crashed")
         }
         let able = (old?.roles ?? []).filter { role in
             members.contains {
@@ -236,6 +250,29 @@ extension WholeCluster {
         throw Finding(
             "a backup node takes over from a lost owner",
             "table \(epoch) gives key-\(key) of \(owner.name) to \(next.name)")
+    }
+
+    /// Checks that neither a switch nor a crossing leaves a key without a whole second copy.
+    ///
+    /// A few keys are copied so quickly that a machine is hardly ever lost in between.
+    private func judgePlannedChange(
+        of key: Int, withRoles roles: [BackupRole], from before: RoutingTable,
+        to after: RoutingTable
+    ) throws(Finding) {
+        let (bytes, hash, whole) = (keys[key], hashes[key], roles.filter(\.isWhole).map(\.node))
+        let switching = after.topology.handOffs.first { handOff in
+            handOff.phase == .switched
+                && before.topology.handOffs.contains { $0.id == handOff.id && $0.phase == .copying }
+                && ArcSet(handOff.arcs, on: after.placement).contains(bytes.span.bytes, hash)
+        }
+        let isEarly = switching.map { !whole.contains($0.target) } ?? false
+        let isDropped =
+            before.placement != after.placement && !whole.isEmpty
+            && after.backup(of: bytes.span.bytes, hash)?.roles.contains(where: \.isWhole) != true
+        guard isEarly || isDropped else { return }
+        throw Finding(
+            "no planned event lowers the protection",
+            "table \(after.epoch) \(isEarly ? "switches" : "crosses") without a copy of key-\(key)")
     }
 
     /// Sometimes breaks a link behind a backup message, which then arrives after its successors.

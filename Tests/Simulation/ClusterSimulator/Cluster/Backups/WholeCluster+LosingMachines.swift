@@ -84,7 +84,7 @@ extension WholeCluster {
     }
 
     private mutating func loseMachine(_ values: inout [Int: String]) throws(Finding) {
-        guard isMissingNoDisk, settings.movesItems, let victim = backups.random.pick(nodes),
+        guard isMissingNoDisk, settings.movesItems, let victim = backups.random.pick(Array(nodes)),
             let loss = backups.random.pick(Loss.allCases),
             leaderControl?.state.operatorOverrides.isPaused == false
         else { return }

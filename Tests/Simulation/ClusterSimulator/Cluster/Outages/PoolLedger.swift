@@ -36,7 +36,7 @@ struct PoolLedger {
     init(_ options: SimulationOptions, keys: Int) {
         random = SeededGenerator(seed: options.seed, purpose: 61)
         homes = Array(repeating: (.none, 0), count: keys)
-        starts = Array(repeating: 0, count: options.nodes)
+        starts = Array(repeating: 0, count: options.machines)
     }
 
     /// Returns a setting; `forget` is rare, because it leaves few items for other checks.

@@ -242,7 +242,7 @@ extension WholeCluster {
         guard pool.forgettingEpoch > 0, let table = process.table else { return }
         for (key, bytes) in keys.enumerated() {
             let bound = table.minVersion(of: bytes.span.bytes, hashes[key])
-            for holder in nodes where holder.index != index {
+            for holder in nodes.withGuests where holder.index != index {
                 guard let other = holder.process,
                     case let shard = other.shards[key % Self.shardsPerNode],
                     let copy = shard.copy(of: bytes),

@@ -176,7 +176,7 @@ extension WholeCluster {
     /// Checks that a healed cluster delivers all owed deletes.
     mutating func judgeDebts() throws(Finding) {
         func debtor() -> ClusterNode? {
-            nodes.first { $0.process?.loops[0].host.owesDeletes == true }
+            nodes.withGuests.first { $0.process?.loops[0].host.owesDeletes == true }
         }
         let end = world.now + 1_000_000_000
         while debtor() != nil, world.now < end { try run(until: world.now + 10_000_000) }

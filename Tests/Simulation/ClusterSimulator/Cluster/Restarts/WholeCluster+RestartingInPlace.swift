@@ -24,7 +24,9 @@ extension WholeCluster {
 
     /// Sometimes restarts a node in place, more often if it owes deletes or arcs are moving.
     mutating func restartSomeNodeInPlace() throws(Finding) {
-        guard let node = restarts.random.pick(nodes), let process = node.process else { return }
+        guard let node = restarts.random.pick(Array(nodes)), let process = node.process else {
+            return
+        }
         let isExposed =
             process.memory.outages.count > 0 || process.table?.topology.handOffs.isEmpty == false
         guard restarts.random.chance(permille: isExposed ? 100 : 15) else { return }
@@ -104,7 +106,7 @@ extension WholeCluster {
             if isAtPeace || restarts.random.chance(permille: 900) { loop.forget(peer.number) }
         }
         let own = loop.address
-        for other in nodes.flatMap({ $0.process?.loops ?? [] }) {
+        for other in nodes.withGuests.flatMap({ $0.process?.loops ?? [] }) {
             for link in other.links
             where link.state == .open && link.receiver == own.machine
                 && link.receiverBootID == own.bootID && link.receiverLoop == own.loop

@@ -1,0 +1,28 @@
+// No node queries a guest, so a guest sends its load unasked, for `kiln top` and `kiln status`.
+internal import Coherence
+internal import NodeControl
+internal import NodeTransport
+internal import NodeViews
+internal import Placement
+internal import Primitives
+internal import Routing
+
+/// Sends a guest's load to all owners: each second while it changes, and else every ten seconds.
+struct GuestReports {
+    private var last: (load: CoherenceMessage.Load, time: Instant)?
+
+    mutating func send(_ shared: NodeShared, at now: Instant, _ router: inout ClusterRouter) {
+        guard let cluster = shared.cluster, cluster.guest != nil else { return }
+        var load = shared.hotKeys.current.account(
+            of: .init(number: 0), at: now, originSeconds: shared.clock.originSeconds
+        ).load
+        shared.addNearRates(to: &load)
+        load.addTotals(of: shared)
+        var report = CoherenceMessage.Account(number: 0)
+        report.load = load.ofGuest
+        if let last, last.load == report.load, now < last.time + .seconds(10) { return }
+        last = (report.load, now)
+        router.broadcast(
+            CoherenceMessage(sender: cluster.member.id, body: .account(report)).protobuf)
+    }
+}

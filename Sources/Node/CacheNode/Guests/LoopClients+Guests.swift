@@ -1,0 +1,135 @@
+// An owner's connections from guests: `kiln guest` makes one a link, which keeps its account.
+internal import DataPlane
+internal import HotKeys
+internal import NodeControl
+internal import NodeTransport
+internal import Placement
+internal import Primitives
+internal import Routing
+internal import Synchronization
+
+/// The terms on which a guest's link was accepted.
+final class AcceptedGuest {
+    let pass: GuestPass
+    let welcome: GuestWelcome
+
+    init(_ pass: GuestPass, _ welcome: GuestWelcome) { (self.pass, self.welcome) = (pass, welcome) }
+}
+
+extension LoopClients {
+    /// The silence after which a link is closed; even an idle one asks for the time every 5 s.
+    private static let guestTimeoutSeconds: UInt32 = 20
+
+    /// Answers `kiln guest`; `isLast` is false if more input follows the command.
+    mutating func greet(
+        _ words: [String], _ connection: ConnectionPointer, isLast: Bool,
+        _ router: inout ClusterRouter
+    ) {
+        guard let greeting = GuestGreeting(words: words), isLast,
+            !router.hasOutstanding(connection), !connection.state.isBlocked,
+            !connection.state.hasWritten
+        else { return reply.bytes.append("CLIENT_ERROR kiln: guest is for near nodes\r\n") }
+        let account = connection.state.access.account
+        let welcome = shared.welcome(for: account)
+        if let error = objection(to: greeting, welcome, router.table) {
+            return reply.bytes.append(text: error.text)
+        }
+        reply.bytes.append("OK\r\n")
+        PeerFrame(
+            .welcome, identifier: UInt64(min(greeting.version, PeerVersions.newest)),
+            epoch: router.epoch, deadline: shared.clock.now
+        ).encode(with: welcome.protobuf, into: &reply.bytes)
+        deliver(&router)
+        guard greeting.purpose != .commands, !connection.state.isClosed else { return }
+        var pass = GuestPass(
+            name: greeting.name(in: account?.name ?? []), isLeaseLink: greeting.purpose == .leases)
+        let rights = Rights(rawValue: welcome.rights)
+        (pass.mayRead, pass.mayCopy) = (rights.contains(.read), rights.contains(.near))
+        pass.prefix = welcome.prefix
+        memory.addUnreadBytes(router.disconnect(&connection.pointee.routing))
+        // A link's buffer does not count towards the clients' limit.
+        noteInput(connection)
+        memory.inputBytes -= connection.pointee.input.capacity
+        connection.state.becomeLink()
+        connection.pointee.node = greeting.id
+        connection.pointee.guest = AcceptedGuest(pass, welcome)
+        connection.pointee.routing = RoutedConnection(UInt(bitPattern: connection), isPeer: true)
+        router.admit(greeting.id, pass, over: router.queue(of: connection))
+        guard pass.isLeaseLink else { return }
+        shared.cluster?.guests.addLink(
+            of: GuestBook.Entry(
+                greeting.id, name: greeting.name, address: connection.pointee.peer.hostText,
+                account: account.map { percentEncoded($0.name) }))
+    }
+
+    private func objection(
+        to greeting: GuestGreeting, _ welcome: GuestWelcome, _ table: RoutingTable?
+    ) -> ControlAnswer? {
+        guard let cluster = shared.cluster else {
+            return .refused(
+                "a near node needs a cluster, if only of one: give this node --data-dir")
+        }
+        guard cluster.guest == nil else { return .refused("this is a near node itself") }
+        guard min(greeting.version, PeerVersions.newest) >= PeerVersions.guests else {
+            return .refused("the two releases do not work together")
+        }
+        guard let table else { return .unavailable("this node has not joined a cluster yet") }
+        guard table.topology.memberIndex(of: greeting.id) == nil else {
+            return .refused("that ID is a member's")
+        }
+        let seesKeys = welcome.prefix.isEmpty || Rights(rawValue: welcome.rights).contains(.stats)
+        guard table.placement.hasRanges, !seesKeys else { return nil }
+        return .refused("with range placement, the account of a near node needs the right stats")
+    }
+
+    /// Closes the links whose terms have changed, or whose guest has gone silent.
+    mutating func reviewGuests(_ router: inout ClusterRouter) {
+        guard router.hasGuests else { return }
+        for connection in all {
+            guard let guest = connection.pointee.guest,
+                guest.welcome != shared.welcome(for: connection.state.access.account)
+                    || now.second > connection.state.lastActiveSecond + Self.guestTimeoutSeconds
+            else { continue }
+            close(connection, &router)
+        }
+        closeGuestsHoldingInput(&router)
+    }
+
+    /// Closes the links with the largest unfinished frames until the rest fit in the loop's share.
+    private mutating func closeGuestsHoldingInput(_ router: inout ClusterRouter) {
+        var room = max(memory.share, 16 * shared.configuration.requestLimitBytes)
+        let holding = all.filter { $0.pointee.guest != nil && $0.pointee.input.count > 0 }
+        for link in holding.sorted(by: { $0.pointee.input.capacity < $1.pointee.input.capacity }) {
+            room -= link.pointee.input.capacity
+            if room < 0 { giveUp(link, "near nodes hold too many unfinished requests", &router) }
+        }
+    }
+
+    /// On a guest, applies the current rights of its account to all its clients.
+    mutating func reviewGuestAccount() {
+        guard let welcome = shared.cluster?.guest?.welcome.withLock({ $0 }) else { return }
+        let rights = Rights(rawValue: welcome.rights)
+        let isLimited = !welcome.prefix.isEmpty || !rights.isSuperset(of: .onItems)
+        let known = encryption.guestAccount
+        guard isLimited ? known?.rights != rights || known?.prefix != welcome.prefix : known != nil
+        else { return }
+        let account = Account(
+            name: [], secret: .plain(code: []), rights: rights, prefix: welcome.prefix)
+        encryption.guestAccount = isLimited ? account : nil
+        for connection in all { connection.state.limit(to: encryption.guestAccount) }
+    }
+}
+
+extension NodeShared {
+    fileprivate func welcome(for account: Account?) -> GuestWelcome {
+        var welcome = GuestWelcome.blank
+        guard let cluster else { return welcome }
+        welcome.cluster = cluster.clusterID.load(ordering: .acquiring)
+        welcome.node = cluster.member.id
+        welcome.rights = (account?.rights ?? .usual).rawValue
+        welcome.prefix = account?.prefix ?? []
+        welcome.refusesFlushes = !cluster.restrictions.allowsFlushes
+        welcome.redactsKeys = !cluster.restrictions.showsKeys
+        return welcome
+    }
+}

@@ -1,0 +1,173 @@
+// The part of an outgoing connection that differs for a guest: where it goes, and its greeting.
+//
+// A link tries its owner's advertised address, and then each of `--servers`. It stays open only if
+// the welcome names that owner, which covers forwarded ports, headless services and balancers.
+internal import MemcacheProtocol
+package import Placement
+internal import Primitives
+internal import Synchronization
+internal import TLS
+
+/// Chooses the address of each attempt to connect, and logs in.
+package final class GuestDialer {
+    /// An address, and the name that the certificate there must have.
+    struct Target: Equatable, Sendable {
+        let address: NodeAddress
+        let name: String
+    }
+
+    private enum Stage { case probing, loggingIn, greeting }
+
+    /// The attempts in a row at an address that has worked, and at a balancer.
+    private static let (knownAttempts, balancerAttempts) = (12, 64)
+
+    private let access: GuestAccess
+    private let purpose: GuestGreeting.Purpose
+    private let owner: NodeID?
+    private var targets: [Target] = []
+    private var stage = Stage.greeting
+    /// The failed attempts at the first target, and whether it has ever worked.
+    private var (attempts, hasWorked) = (0, false)
+    /// True if the current attempt has reached another node.
+    private var isMisdirected = false
+    /// The welcome of the open connection.
+    package private(set) var welcome: GuestWelcome?
+
+    /// Prepares a link to one of the `members`.
+    package init(
+        _ access: GuestAccess, _ purpose: GuestGreeting.Purpose, to owner: Member,
+        among members: [Member]
+    ) {
+        (self.access, self.purpose, self.owner) = (access, purpose, owner.id)
+        let servers = access.settings.servers
+        targets = [Target(address: owner.client, name: owner.client.host)]
+        // The certificate may have only the name by which clients know the cluster.
+        if access.settings.tls != nil, !servers.contains(where: { $0.host == owner.client.host }) {
+            targets.append(Target(address: owner.client, name: servers[0].host))
+        }
+        targets += servers.filter { server in !members.contains { $0.client == server } }
+            .map { Target(address: $0, name: $0.host) }
+        let link = GuestAccess.Link(owner: owner, closedAt: access.clock.now)
+        let key = ObjectIdentifier(self)
+        access.links.withLock { $0[key] = link }
+    }
+
+    /// Prepares a connection to whichever node answers at `server`, or else at a working address.
+    package init(_ access: GuestAccess, _ purpose: GuestGreeting.Purpose, at server: NodeAddress?) {
+        (self.access, self.purpose, owner) = (access, purpose, nil)
+        let serving = access.servingOwners
+        let working = access.links.withLock { $0.values.compactMap(\.open) }
+            .filter { serving.contains($0.welcome.node) }.map(\.target).shuffled()
+        let given = (server.map { [$0] } ?? access.settings.servers).map {
+            Target(address: $0, name: $0.host)
+        }
+        targets = server == nil ? working + given : given
+    }
+
+    deinit {
+        let key = ObjectIdentifier(self)
+        access.links.withLock { $0[key] = nil }
+    }
+
+    /// The address of the current attempt.
+    package var address: NodeAddress { targets[0].address }
+    var usesTLS: Bool { access.settings.tls != nil }
+
+    func makeSession(_ workspace: TLSWorkspace) -> TLSStream? {
+        access.credentials.withLock { $0.tls }.flatMap {
+            TLSStream($0, workspace, server: targets[0].name)
+        }
+    }
+
+    // MARK: The greeting
+
+    /// Returns the first command; a node without accounts would store a login as an item.
+    func begin() -> [UInt8] {
+        guard access.settings.account != nil else { return greet() }
+        stage = .probing
+        return Array(TextLogin.probe.utf8)
+    }
+
+    private func greet() -> [UInt8] {
+        stage = .greeting
+        var greeting = access.greeting
+        greeting.purpose = purpose
+        return Array(greeting.line.utf8)
+    }
+
+    /// Returns the command that follows a reply, or nil if the welcome comes next.
+    func answer(_ reply: String) throws(PeerFailure) -> [UInt8]? {
+        switch (stage, reply) {
+        case (.probing, TextLogin.demand):
+            stage = .loggingIn
+            let login = access.credentials.withLock { $0.login } ?? []
+            return Array("set login 0 0 \(login.count)\r\n".utf8) + login + "\r\n".utf8
+        case (.probing, _) where reply.hasPrefix("VERSION "), (.loggingIn, "STORED"): return greet()
+        case (.greeting, "OK"): return nil
+        case (.greeting, TextLogin.demand):
+            throw PeerFailure(mismatch: "it needs a login: give --account and --password-file")
+        case (.loggingIn, _) where reply.hasPrefix("CLIENT_ERROR"):
+            throw PeerFailure(mismatch: "it refuses the account or its password")
+        case (_, "ERROR"): throw PeerFailure(mismatch: "it is not a Kiln node")
+        case _ where reply.hasPrefix("CLIENT_ERROR kiln: unknown verb"):
+            throw PeerFailure(mismatch: "it runs an older release: upgrade it, or use --join")
+        default:
+            let text = String(reply.filter { $0.isASCII && $0 >= " " }.prefix(200))
+            let reason = "it answers: \(text)"
+            throw reply.hasPrefix("CLIENT_ERROR")
+                ? PeerFailure(mismatch: reason) : PeerFailure(reason)
+        }
+    }
+
+    /// Checks that a welcome comes from the right node of `cluster`; 0 stands for any cluster.
+    func accept(_ payload: UnsafeRawBufferPointer, in cluster: UInt64) throws(PeerFailure) {
+        guard let welcome = try? GuestWelcome(protobuf: Array(payload)) else {
+            throw PeerFailure("its welcome is malformed")
+        }
+        guard cluster == 0 || welcome.cluster == cluster else {
+            throw PeerFailure("it belongs to another cluster")
+        }
+        let (key, target) = (ObjectIdentifier(self), targets[0])
+        if access.settings.servers.contains(address) {
+            access.nodesAtServers.withLock { nodes in
+                guard nodes[target.address, default: []].count < 2 else { return }
+                nodes[target.address, default: []].insert(welcome.node)
+            }
+        }
+        isMisdirected = owner != nil && owner != welcome.node
+        guard !isMisdirected else { throw PeerFailure("another node answers there") }
+        (self.welcome, attempts, hasWorked) = (welcome, 0, true)
+        access.welcome.withLock { $0 = welcome }
+        access.links.withLock { links in
+            links[key]?.open = (target, welcome)
+            links[key]?.failures = [:]
+        }
+    }
+
+    /// Returns the likely cause of a connection that ends during the greeting.
+    func explain(_ failure: PeerFailure) -> PeerFailure {
+        usesTLS
+            ? failure
+            : PeerFailure("\(failure.reason); give its client port, and --ca-file if it uses TLS")
+    }
+
+    /// Records a failure and chooses the next address; returns true if that needs no pause.
+    func fail(_ reason: String, at now: Instant) -> Bool {
+        let (key, address) = (ObjectIdentifier(self), address)
+        access.links.withLock { links in
+            if links[key]?.open.take() != nil { links[key]?.closedAt = now }
+            links[key]?.failures[address.text] = reason
+        }
+        let isBalancer = access.nodesAtServers.withLock { $0[address]?.count == 2 }
+        let usual = hasWorked ? Self.knownAttempts : isMisdirected ? 2 : 1
+        let isUnlucky = isMisdirected && isBalancer
+        (welcome, isMisdirected) = (nil, false)
+        attempts += 1
+        guard attempts >= (isUnlucky ? Self.balancerAttempts : usual) else {
+            return isUnlucky && attempts <= Self.balancerAttempts / 2
+        }
+        (attempts, hasWorked) = (0, false)
+        targets.append(targets.removeFirst())
+        return false
+    }
+}

@@ -1,0 +1,94 @@
+// After TLS and the login, one command turns a client connection into a guest's link:
+//
+//     guest  kiln guest VERSION PURPOSE SECRET NAME
+//     owner  OK, and a `welcome` frame; or one error line
+internal import Placement
+package import Primitives
+internal import Routing
+
+/// The command with which a guest introduces itself.
+package struct GuestGreeting: Equatable, Sendable {
+    /// The use of the connection.
+    package enum Purpose: String, Sendable {
+        /// One event loop's requests.
+        case requests
+        /// The read lease, with its invalidations and recalls.
+        case leases
+        /// Locks, flushes and verbs, for which it remains an ordinary client connection.
+        case commands
+    }
+
+    /// The length of a secret, which has 128 random bits.
+    static let secretLength = 32
+
+    /// The newest version of the peer protocol that the guest supports.
+    package var version = PeerVersions.newest
+    package var purpose: Purpose
+    /// A random text that only this process and the owners know.
+    let secret: String
+    /// A label for operators.
+    package let name: String
+
+    init(_ purpose: Purpose, secret: String, name: String) {
+        self.purpose = purpose
+        self.secret = secret
+        self.name = name
+    }
+
+    /// Parses the words after `kiln guest`; a later release may add more.
+    package init?(words: [String]) {
+        guard words.count >= 4, let version = UInt16(words[0]),
+            let purpose = Purpose(rawValue: words[1]), words[2].utf8.count == Self.secretLength,
+            words[3].utf8.count <= Member.textLimit,
+            words[3].utf8.allSatisfy({ (0x21...0x7E).contains($0) })
+        else { return nil }
+        self.init(purpose, secret: words[2], name: words[3])
+        self.version = version
+    }
+
+    var line: String { "kiln guest \(version) \(purpose.rawValue) \(secret) \(name)\r\n" }
+
+    /// The guest's ID; the hash is cryptographic, so that nobody can choose another node's.
+    package var id: NodeID { Self.hash(Array(secret.utf8)) }
+
+    /// Returns the name by which the guest is banned.
+    package func name(in account: [UInt8]) -> NodeID { Self.hash(account + " \(name)".utf8) }
+
+    /// Returns a text of 22 characters that stands for `text`, and that no other guest uses.
+    package func uniqueName(for text: [UInt8]) -> String {
+        String(Self.hexadecimal(ClusterKey.none.code(of: secret.utf8 + text)).prefix(22))
+    }
+
+    static func hexadecimal(_ bytes: [UInt8]) -> String {
+        bytes.map { String($0 >> 4, radix: 16) + String($0 & 15, radix: 16) }.joined()
+    }
+
+    private static func hash(_ text: [UInt8]) -> NodeID {
+        NodeID(ClusterKey.none.code(of: text).prefix(8).reduce(0) { $0 << 8 | UInt64($1) })
+    }
+}
+
+/// An owner's answer to a guest's greeting; the owner closes the link if any of it changes.
+package struct GuestWelcome: Equatable, Sendable {
+    package var cluster: UInt64 = 0
+    package var node = NodeID(0)
+    /// The account's rights, one bit each.
+    package var rights: UInt8 = 0
+    package var prefix: [UInt8] = []
+    package var refusesFlushes = false
+    package var redactsKeys = false
+}
+
+// In Protobuf's wire format; the schema is GuestWelcome in proto/guest.proto.
+extension GuestWelcome: ProtobufMessage {
+    package static var blank: Self { Self() }
+
+    package mutating func visit(_ fields: inout ProtobufFields) throws(ProtobufError) {
+        try fields.fixed64(1, &cluster)
+        try fields.id(2, &node)
+        try fields.count(3, &rights)
+        try fields.bytes(4, &prefix, limit: 250)
+        try fields.bool(5, &refusesFlushes)
+        try fields.bool(6, &redactsKeys)
+    }
+}

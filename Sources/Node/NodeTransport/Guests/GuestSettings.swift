@@ -1,0 +1,42 @@
+// The settings of a near node that connects to its cluster like a client.
+public import Placement
+public import TLS
+internal import TextFiles
+
+/// The addresses and credentials with which a guest reaches its cluster.
+public struct GuestSettings: Equatable, Sendable {
+    /// Client addresses of some nodes (`--servers`).
+    public var servers: [NodeAddress]
+    /// The account (`--account`), or nil if the cluster needs no login.
+    public var account: String?
+    /// The file whose first line is the account's password (`--password-file`).
+    public var passwordFile: String?
+    /// The certificates (`--ca-file`, `--client-cert`), or nil for plain connections.
+    public var tls: TLSSettings?
+
+    /// Creates the settings for a cluster without accounts or TLS.
+    public init(servers: [NodeAddress]) { self.servers = servers }
+}
+
+/// The contents of the files that a guest's settings name.
+struct GuestCredentials: Sendable {
+    /// The account's name, a space and its password.
+    private(set) var login: [UInt8]?
+    private(set) var tls: TLSContext?
+
+    init(_ settings: GuestSettings) throws(NodeError) {
+        if let files = settings.tls {
+            do throws(TLSError) { tls = try TLSContext(files, isServer: false) } catch {
+                throw .tls(error)
+            }
+        }
+        guard let account = settings.account, let path = settings.passwordFile else { return }
+        do throws(TextProblem) {
+            let lines = try TextFile(path: path, limitBytes: 64 << 10).lines
+            guard let line = lines.first(where: { !$0.trimmed.isEmpty }) else {
+                throw TextProblem(reason: "the file contains no password")
+            }
+            login = Array("\(account) ".utf8) + line.bytes
+        } catch { throw .badPasswordFile(path: path, reason: "\(error)") }
+    }
+}

@@ -1,0 +1,218 @@
+// Near nodes that are no members (`--guests`). They run the same routers as the members, and start,
+// stop, die, pause and lose links on top of all other faults.
+import Coherence
+import ControlPlane
+import Placement
+import Primitives
+import Routing
+
+/// The state of a guest's machine.
+struct ClusterGuest {
+    /// The number of guests in a run that has any.
+    static let count = 2
+
+    /// The ID of the current process.
+    var id = NodeID(0)
+    var membership = GuestMembership()
+    /// The only keys that the guest may copy; its clients ask for all, as a faulty guest would.
+    var prefix: [UInt8] = []
+    /// True once the process has returned its leases.
+    var isStopping = false
+    /// True if no other process follows.
+    var isRetired = false
+}
+
+extension WholeCluster {
+    private static let guestTickInterval: Int64 = 100_000_000
+    /// The ID of the run's cluster, and of another one that sometimes answers in its place.
+    private static let (ownCluster, otherCluster): (UInt64, UInt64) = (1, 2)
+
+    mutating func addGuests() {
+        for index in options.nodes..<options.machines {
+            let node = ClusterNode(
+                index: index, machine: Machine(clock: Machine.anyClock(at: 0, &havoc)),
+                hasDisk: false, weight: 0, zone: "", segmentLimit: segmentLimit)
+            node.machine.isUp = false
+            node.guest = ClusterGuest(
+                prefix: havoc.chance(permille: 150) ? Array("key-1".utf8) : [])
+            nodes.append(node)
+        }
+    }
+
+    mutating func startGuest(_ node: ClusterNode) throws(Finding) {
+        guard node.guest?.isRetired == false else { return }
+        node.machine.start(at: world.now, &havoc)
+        world.coverage.add(.guestsStarted)
+        // A clone of a virtual machine has its twin's ID and boot ID.
+        let twin = nodes.guests.first { $0.process != nil }
+        let isClone = !isAtPeace && twin != nil && havoc.chance(permille: 150)
+        if isClone { world.coverage.add(.guestsCloned) }
+        node.guest?.id = twin.flatMap { isClone ? $0.id : nil } ?? NodeID(seeds.next())
+        node.guest?.membership = GuestMembership()
+        node.guest?.isStopping = false
+        let (bootID, now) = (node.machine.bootID, clock(of: node.index))
+        let items = openItems(of: node, cluster: 0)
+        let memory = ClusterMemory(
+            openShards(of: node, in: items), hashes: hashes, bootID: bootID, at: now)
+        memory.guestID = node.id
+        shareMemory(memory, of: node)
+        // The observers read every process's control plane, so a guest has one that never runs.
+        var effects: [ControlPlaneInstance.Effect] = []
+        do throws(ControlPlaneError) {
+            let idle = try ControlPlaneInstance(
+                identity: Identity(name: node.name, bootID: bootID), member: member(node),
+                start: .join([Self.address(of: 0)]), disk: nil, knownFlush: 0, predecessor: nil,
+                settings: settings, seed: 0, at: now, effects: &effects)
+            node.process = ClusterProcess(idle, memory, items, machine: node.index, bootID: bootID)
+        } catch { throw Finding("a guest starts", "\(node.name): \(error)") }
+        world.note("guest \(node.name) starts, \(node.id)")
+        world.schedule(.tick(machine: node.index, bootID: bootID), after: 1_000_000)
+    }
+
+    /// Does the work of a guest's control thread, and injects the guest's own faults.
+    mutating func tickGuest(_ node: ClusterNode, _ action: ClusterAction) throws(Finding) {
+        guard let process = node.process, node.guest?.isStopping == false else {
+            return stop(node.index, losingPower: false, forHowLong: havoc.within(0...1_000_000_000))
+        }
+        world.schedule(action, after: Self.guestTickInterval)
+        let now = clock(of: node.index)
+        for flush in process.memory.clientFlushes where now >= flush.readAt + .seconds(5) {
+            end(flush, hasSucceeded: false)
+        }
+        if now >= process.lease.end, let member = reachableMember(from: node.index),
+            let source = member.process, clock(of: member.index) < source.lease.end,
+            let topology = source.table?.topology
+        {
+            try offer(topology, to: node, process)
+        }
+        try judgeCopies(ofGuest: node)
+        if !isAtPeace { try disturbGuest(node, process) }
+    }
+
+    private mutating func disturbGuest(_ node: ClusterNode, _ process: ClusterProcess)
+        throws(Finding)
+    {
+        let loop = process.loops[0]
+        switch havoc.below(1_000) {
+        case 0..<3:
+            world.coverage.add(.guestsKilled)
+            stop(node.index, losingPower: false, forHowLong: havoc.within(0...1_000_000_000))
+        case 3..<6 where !loop.isBusy:
+            world.coverage.add(.guestsStopped)
+            node.guest?.isStopping = true
+            loop.router.returnLeases()
+            wake(loop.address, after: 1_000)
+        case 6..<12:
+            world.coverage.add(.guestsPaused)
+            node.machine.pause(from: world.now, until: world.now + havoc.within(0...2_000_000_000))
+        case 12..<45 where !loop.isBusy:
+            guard let link = havoc.pick(loop.links), link.state == .open else { return }
+            world.coverage.add(.guestLinksLost)
+            // The owner's kernel reports the end, unless its loop is in the middle of a turn.
+            for other in nodes[link.receiver].process?.loops ?? [] where !other.isBusy {
+                for peer in other.peers where peer.link === link { other.forget(peer.number) }
+            }
+            try drop(link, loop)
+            wake(loop.address, after: 1_000)
+        case 45..<55 where process.table != nil:
+            let verdict = node.guest?.membership.review(
+                epoch: .max, of: Self.otherCluster, leaseEnd: process.lease.end,
+                at: clock(of: node.index))
+            guard verdict == .install else { return }
+            throw Finding("a guest uses one cluster", "\(node.name) accepts a second")
+        default: break
+        }
+    }
+
+    /// Returns a random member if it runs, and a connection to it would open.
+    mutating func reachableMember(from index: Int) -> ClusterNode? {
+        let node = nodes[delays.below(nodes.count)]
+        let cuts =
+            world.network[from: index, to: node.index].cuts
+            + world.network[from: node.index, to: index].cuts
+        return cuts == 0 && node.process != nil && controlRestsUntil(on: node.index) <= world.now
+            ? node : nil
+    }
+
+    mutating func take(_ news: GuestEvent, _ loop: ClusterLoop, _ process: ClusterProcess)
+        throws(Finding)
+    {
+        switch news {
+        case .table(let bytes):
+            guard let topology = try? Topology(protobuf: bytes) else {
+                throw Finding("messages survive their encoding", "a guest's table does not")
+            }
+            try offer(topology, to: nodes[loop.address.machine], process)
+        case .serves(_, let end): process.lease.end = max(process.lease.end, end)
+        case .heat, .load: break
+        }
+    }
+
+    private mutating func offer(
+        _ topology: Topology, to node: ClusterNode, _ process: ClusterProcess
+    )
+        throws(Finding)
+    {
+        let (newest, now) = (node.guest?.membership.epoch ?? 0, clock(of: node.index))
+        let verdict = node.guest?.membership.review(
+            epoch: topology.epoch, of: Self.ownCluster, leaseEnd: process.lease.end, at: now)
+        guard verdict == .install else { return }
+        guard topology.epoch >= max(newest, process.table?.epoch ?? 0) else {
+            throw Finding(
+                "a guest's tables only get newer", "\(node.name) goes to \(topology.epoch)")
+        }
+        guard let next = process.tables.add(TableUpdate(topology)) else { return }
+        try tellLoops(next, on: node, process)
+    }
+
+    /// Returns the terms on which an owner accepts a link; nil for a member's.
+    func pass(for number: Int, of loop: ClusterLoop) -> (id: NodeID, pass: GuestPass)? {
+        let node = nodes[loop.address.machine]
+        guard let guest = node.guest else { return nil }
+        // Bans would keep most guests without copies, so every process has a name of its own.
+        var pass = GuestPass(name: guest.id, isLeaseLink: loop.router.isLeaseLink(number))
+        pass.prefix = guest.prefix
+        return (guest.id, pass)
+    }
+
+    // MARK: Checks
+
+    private mutating func judgeCopies(ofGuest node: ClusterNode) throws(Finding) {
+        try judgeNearCopies(on: node)
+        for key in keys.indices where !nearCopies(of: key, on: node).isEmpty {
+            world.coverage.add(.guestCopies)
+            guard !keys[key].starts(with: node.guest?.prefix ?? []) else { continue }
+            throw Finding("a guest copies only its own keys", "\(node.name) has key-\(key)")
+        }
+    }
+
+    /// Checks that the guests of a healed cluster have its table and serve, and then stops them.
+    mutating func retireGuests() throws(Finding) {
+        guard options.hasGuests, let epoch = topologies.keys.max() else { return }
+        let end = world.now + ClusterSimulation.tables
+        for node in nodes.guests {
+            while node.process.map({ isServing($0, on: node, since: epoch) }) != true {
+                guard world.now < end else {
+                    throw Finding("a healed cluster serves its guests", "\(node.name) lags behind")
+                }
+                try run(until: world.now + 10_000_000)
+            }
+        }
+        for node in nodes.guests {
+            node.guest?.isRetired = true
+            stop(node.index, losingPower: false, forHowLong: 0)
+        }
+        // Their last requests and leases must not disturb the drills.
+        try run(until: world.now + 1_500_000_000)
+        try settle(within: ClusterSimulation.tables, "a cluster does not miss its guests")
+    }
+
+    private func isServing(_ process: ClusterProcess, on node: ClusterNode, since epoch: UInt64)
+        -> Bool
+    {
+        clock(of: node.index) < process.lease.end
+            && process.loops.allSatisfy { loop in
+                loop.router.epoch >= epoch && loop.links.allSatisfy { $0.state == .open }
+            }
+    }
+}

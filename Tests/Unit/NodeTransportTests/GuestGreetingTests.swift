@@ -1,0 +1,27 @@
+import Primitives
+import SchemaChecks
+import Testing
+
+@testable import NodeTransport
+
+@Suite struct GuestGreetingTests {
+    private let secret = String(repeating: "a", count: 32)
+
+    @Test func aWelcomePassesThroughProtoc() throws {
+        let schema = try SchemaCheck("guest.proto")
+        let welcome = GuestWelcome(
+            cluster: 1, node: NodeID(2), rights: 200, prefix: [97], refusesFlushes: true,
+            redactsKeys: true)
+        let bytes = try schema.pass(welcome.protobuf, as: "GuestWelcome")
+        #expect(try GuestWelcome(protobuf: bytes) == welcome)
+        #expect(schema.unmet.isEmpty)
+    }
+
+    @Test func theNameDecidesOnBansAndTheSecretOnTheID() throws {
+        let one = try #require(GuestGreeting(words: ["20", "leases", secret, "web1"]))
+        let renamed = try #require(GuestGreeting(words: ["21", "leases", secret, "web2", "later"]))
+        #expect(one.id == renamed.id && one.name(in: [1]) != renamed.name(in: [1]))
+        #expect(one.name(in: [1]) != one.name(in: [2]))
+        #expect(GuestGreeting(words: ["20", "leases", "short", "web1"]) == nil)
+    }
+}
