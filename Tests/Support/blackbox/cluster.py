@@ -23,6 +23,8 @@ class Node(Server):
 
     def __init__(self, *flags: str, **options: Any):
         super().__init__("kiln", *flags, **options)
+        if "--servers" in flags:
+            return  # A near node that is no member has no peer port.
         match = re.search(r"^peer (\d+)$", self._ports_file.read_text(), re.MULTILINE)
         assert match, f"no peer port: {self._ports_file.read_text()}"
         self.peer_port = int(match.group(1))

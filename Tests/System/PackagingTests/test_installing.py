@@ -8,11 +8,13 @@ import shutil
 import signal
 import socket
 import subprocess
+from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
-from blackbox.cluster import Cluster
+from blackbox.certificates import Authority
+from blackbox.cluster import Node, run_kiln
 from blackbox.near import SOCKET_ACTIVATION
 from blackbox.region import Client
 from blackbox.servers import REPOSITORY, kiln_binary
@@ -213,8 +215,34 @@ def test_the_unit_allows_every_system_call_of_a_node(prefix: Path, tmp_path: Pat
     assert used <= allowed_calls((prefix / "lib/systemd/system/kiln.service").read_text())
 
 
-def test_the_near_unit_serves_on_the_socket_units_socket(prefix: Path, tmp_path: Path) -> None:
-    """Runs the unit's command as systemd does, with the examples in near.conf and with /run/kiln elsewhere."""
+@pytest.fixture(params=["one setting", "all examples", "member"])
+def near_settings(request: pytest.FixtureRequest, prefix: Path, tmp_path: Path, authority: Authority) -> Iterator[str]:
+    """Starts a cluster of one node, and yields the installed near.conf with the settings that reach it."""
+    settings = on_this_machine((prefix.parents[1] / "etc/kiln/near.conf").read_text(), tmp_path)
+    key = tmp_path / "cluster.key"
+    flags = ["--data-dir", tmp_path / "data", "--peer-listen", "127.0.0.1:0", "--cluster-key-file", key]
+    client = {}
+    if request.param == "all examples":
+        settings = re.sub(r"(?m)^#(?=[a-z])", "", settings).replace(":31212", ":0").replace("11212", "0")
+        (tmp_path / "users").write_text("shop:secret\n")
+        (tmp_path / "shop.password").write_text("secret\n")
+        (tmp_path / "ca.pem").write_bytes(authority.certificate.read_bytes())
+        certificate, private_key = authority.sign("node", "IP:127.0.0.1")
+        flags += ["--auth-file", tmp_path / "users", "--tls-cert", certificate, "--tls-key", private_key]
+        client = {"context": authority.context(), "login": b"shop secret"}
+    with Node("-t", "1", *map(str, flags), **client) as node:
+        line = f"join = {node.peer}\ncluster-key-file = {key}" if request.param == "member" else f"servers = {node.name}"
+        yield re.sub(r"(?m)^#?servers = .*$", line, settings)
+
+
+def test_the_near_settings_pass_the_check_before_an_upgrade(near_settings: str, tmp_path: Path) -> None:
+    (tmp_path / "near.conf").write_text(near_settings)
+    checked = run_kiln("config", "check", str(tmp_path / "near.conf"))
+    assert checked.returncode == 0, checked.stderr
+
+
+def test_the_near_unit_serves_on_the_socket_units_socket(prefix: Path, near_settings: str, tmp_path: Path) -> None:
+    """Runs the unit's command as systemd does, with /run/kiln elsewhere."""
     root, calls, path = tmp_path / "root", tmp_path / "calls", tmp_path / "near.sock"
     (root / "etc").mkdir(parents=True)
     subprocess.run(["systemd-sysusers", "--root", root, prefix / "lib/sysusers.d/kiln.conf"], check=True, timeout=20)
@@ -223,20 +251,15 @@ def test_the_near_unit_serves_on_the_socket_units_socket(prefix: Path, tmp_path:
     assert f"LISTEN_FDNAMES={held['FileDescriptorName']};" in SOCKET_ACTIVATION
     unit = (prefix / "lib/systemd/system/kiln-near.service").read_text()
     installed = prefix.parents[1] / "etc/kiln/near.conf"
-    settings = on_this_machine(re.sub(r"(?m)^#(?=[a-z])", "", installed.read_text()), tmp_path)
     places = {held["ListenStream"]: str(path), str(installed): str(tmp_path / "near.conf")}
     command = [places.get(word, word) for word in shlex.split(re.search(r"(?m)^ExecStart=(.*)$", unit)[1])]
     traced = ["strace", "-f", "-c", "-o", calls, "sh", "-c", SOCKET_ACTIVATION, "sh", *command]
 
-    with (
-        Cluster([1], "--cluster-key-file", str(tmp_path / "cluster.key")) as cluster,
-        socket.socket(socket.AF_UNIX) as listener,
-    ):
+    with socket.socket(socket.AF_UNIX) as listener:
         listener.bind(str(path))
         listener.listen()
         file = path.stat().st_ino
-        settings = re.sub(r"(?m)^join = .*$", f"join = {cluster.nodes[0].peer}", settings).replace(":31212", ":0")
-        (tmp_path / "near.conf").write_text(f"{settings}pidfile = {tmp_path / 'pid'}\n")
+        (tmp_path / "near.conf").write_text(f"{near_settings}pidfile = {tmp_path / 'pid'}\n")
         with subprocess.Popen(traced, stdin=listener) as process:
             try:
                 wait_until(lambda: (tmp_path / "pid").exists() or process.poll() is not None, "the node has started", 60)

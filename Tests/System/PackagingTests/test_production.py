@@ -39,6 +39,7 @@ def test_a_session_survives_a_killed_node_in_the_default_setup(machines: Machine
     machines.wait_for(verdict, CHECK)
     machines.run("systemctl is-enabled kiln", on="cache1")
     machines.run("systemctl is-enabled kiln-near", on="web1")
+    machines.run("test ! -e /etc/kiln/cluster.key", on="web1")
     machines.wait_for("it requires a login", "kiln get a --ca-file /etc/kiln/ca.pem", on="cache1")
     assert machines.run("cd /etc/kiln; stat -c %U:%a cluster.key users node.pem", on="cache1") == "kiln:600\n" * 3
 
@@ -74,13 +75,8 @@ def test_a_server_list_on_a_trusted_network(machines: Machines) -> None:
     (servers,) = re.findall(r"in the same order: `(.*?)`", PAGE)
     assert servers in machines.run(INIT_TRUSTED + START)
 
-    def is_healthy(count: int) -> bool:
-        """Returns true if all nodes serve, and the only warning is the one that the page announces."""
-        status = machines.attempt(CHECK).stdout
-        warnings = re.findall(r"(?m)^! \S+ +(.*?)(?: on cache.*)?$", status)
-        return f"All {count} nodes are serving." in status and warnings == ["Clients need no login"]
-
-    wait_until(lambda: is_healthy(3), lambda: machines.attempt(CHECK).stdout, TIMEOUT)
+    machines.wait_for("OK: All 3 nodes are serving.", CHECK)
+    assert "without a login" in machines.run(CHECK)
     items = {f"key{number}": b"value" for number in range(30)}
     with machines.network.inside():
         client = HashClient(servers.split(","), default_noreply=False, timeout=TIMEOUT)
@@ -88,7 +84,7 @@ def test_a_server_list_on_a_trusted_network(machines: Machines) -> None:
         client.close()
     assert "0.0.0.0:11211" not in machines.run("ss -ltn", on="cache1")
     machines.run(ADD)
-    wait_until(lambda: is_healthy(4), lambda: machines.attempt(CHECK).stdout, TIMEOUT)
+    machines.wait_for("OK: All 4 nodes are serving.", CHECK)
 
 
 def test_the_printed_commands_set_up_nodes_for_a_balancer(machines: Machines) -> None:

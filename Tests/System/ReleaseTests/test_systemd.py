@@ -75,7 +75,7 @@ rm $units/kiln-near.socket
 sed -i '/^Requires=/d; s/ kiln-near.socket//' $units/kiln-near.service
 systemctl daemon-reload
 echo 'data-dir = /var/lib/kiln/node' >>/etc/kiln/kiln.conf
-echo 'join = 127.0.0.1:21211' >>/etc/kiln/near.conf
+echo 'servers = 127.0.0.1' >>/etc/kiln/near.conf
 systemctl start kiln kiln-near
 eventually serves
 dpkg -i --force-confold /root/new.deb
