@@ -32,9 +32,9 @@ def secret(name, files):
 
 
 @contextmanager
-def near_client(kubernetes):
+def near_client(kubernetes, directory=None):
     # A socket's path has at most 107 bytes, so it is named through a descriptor.
-    folder = os.open(kubernetes.host_path("machine-0", "/run/kiln/shop/kiln"), os.O_PATH)
+    folder = os.open(directory or kubernetes.host_path("machine-0", "/run/kiln/shop/kiln"), os.O_PATH)
     try:
         with Client(f"/proc/self/fd/{folder}/near.sock") as client:
             yield client

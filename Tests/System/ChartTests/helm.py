@@ -51,6 +51,17 @@ def find(objects, kind, name=None):
     return found
 
 
+def patched_pod(objects):
+    """Returns the pod of an application whose container `web` has received the sidecar's patch."""
+    spec = yaml.safe_load(find(objects, "ConfigMap", "kiln-sidecar")["data"]["web"])["spec"]["template"]["spec"]
+    spec["securityContext"] = {"runAsUser": 1000, "runAsGroup": 1000}
+    spec["containers"][0] |= {
+        "image": "web",
+        "securityContext": {"readOnlyRootFilesystem": True, "capabilities": {"drop": ["ALL"]}},
+    }
+    return {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "web", "labels": {"app": "web"}}, "spec": spec}
+
+
 class Helm:
     """Runs Helm with its own home, so that it never sees the user's clusters."""
 

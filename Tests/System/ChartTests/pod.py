@@ -61,7 +61,7 @@ class Pod:
             group = self.spec["securityContext"].get("fsGroup", 0)
             path.mkdir()
             os.chown(path, 0, group)
-            path.chmod(0o2775)
+            path.chmod(0o2777 if "emptyDir" in (volume or {}) else 0o2775)
             if secret := (volume or {}).get("secret"):
                 for key, data in self.kubernetes.objects["Secret", secret["secretName"]]["data"].items():
                     (path / key).write_bytes(base64.b64decode(data))
@@ -76,8 +76,15 @@ class Pod:
             yield self._volume(mount["name"]) / part, mount["mountPath"], mount.get("readOnly", False)
 
     def start(self, container=None):
-        container = container or self.container
-        image, user = self.kubernetes.image, self.spec["securityContext"]
+        self.process = self._launch(container or self.container)
+
+    def succeeds(self, container, command):
+        """Runs a command with a container's user and mounts, next to the pod's process."""
+        with self._launch(container | {"command": command, "args": []}) as process:
+            return process.wait() == 0
+
+    def _launch(self, container):
+        image, user = self.kubernetes.image, self.spec["securityContext"] | container["securityContext"]
         variables = self.environment(container)
         root = shlex.quote(str(image.root))
         steps = [f"/usr/bin/mount --bind {root} {root}", f"/usr/bin/mount -t proc proc {root}/proc"]
@@ -102,7 +109,7 @@ class Pod:
         script = " && ".join([*steps, "exec " + shlex.join(words)])
         spaces = ["/usr/bin/nsenter", f"--net=/run/netns/{self.namespace}", "/usr/bin/unshare", "--mount", "--pid"]
         with (self.folder / "log").open("a") as log:
-            self.process = subprocess.Popen(
+            return subprocess.Popen(
                 [*spaces, "--fork", "/bin/sh", "-c", script],
                 env=variables, stdin=subprocess.DEVNULL, stdout=log, stderr=log,
             )  # fmt: skip

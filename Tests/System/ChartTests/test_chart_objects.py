@@ -3,6 +3,7 @@
 import base64
 import json
 import re
+import shutil
 import subprocess
 from pathlib import Path
 
@@ -11,7 +12,7 @@ import pytest
 import yaml
 
 from blackbox.servers import REPOSITORY, kiln_binary
-from helm import CHART, Helm, find, needs_helm
+from helm import CHART, Helm, find, needs_helm, patched_pod
 
 pytestmark = needs_helm
 
@@ -32,6 +33,7 @@ EVERYTHING = {
     "imagePullSecrets": [{"name": "registry"}],
     "metrics": {"serviceMonitor": True, "alerts": True, "loginSecret": "login", "labels": {"release": "metrics"}},
     "near": {"enabled": True},
+    "sidecar": {"containers": ["web", "worker"], "account": "app", "existingSecret": "web"},
 }
 BARE = {
     "replicas": 1,
@@ -119,11 +121,56 @@ def test_memory_for_items_follows_the_limit(helm, limit, items):
         ({"auth": {"users": ["a:b"]}, "metrics": {"serviceMonitor": True}}, "needs metrics.loginSecret"),
         ({"tls": {"requireClientCertificates": True}}, "needs tls.existingSecret"),
         ({"near": {"enabled": True}, "peerTLS": {"existingSecret": "a"}}, "near nodes have no certificates"),
+        ({"sidecar": {"containers": ["web"]}, "auth": {"users": ["a:b"]}}, "needs sidecar.account"),
+        ({"sidecar": {"containers": ["web"]}, "tls": {"existingSecret": "a"}}, "needs sidecar.existingSecret"),
+        ({"sidecar": {"containers": ["web"], "settings": {"http-listen": "off"}}}, "probes need a port"),
     ],
 )
 def test_wrong_values_are_refused(helm, values, message):
     done = helm.attempt(values)
     assert done.returncode != 0 and message in done.stderr, done.stderr
+
+
+def test_the_sidecar_needs_no_root_no_host_path_and_no_secret_of_the_cluster(helm):
+    pod = patched_pod(helm.render(EVERYTHING))
+    kubernetes_validate.validate(pod, "1.34", strict=True)
+    (sidecar,) = pod["spec"]["initContainers"]
+    assert sidecar["restartPolicy"] == "Always" and "readinessProbe" not in sidecar
+    assert sidecar["securityContext"] == {
+        "runAsNonRoot": True,
+        "runAsUser": 11211,
+        "runAsGroup": 11211,
+        "allowPrivilegeEscalation": False,
+        "readOnlyRootFilesystem": True,
+        "capabilities": {"drop": ["ALL"]},
+        "seccompProfile": {"type": "RuntimeDefault"},
+    }
+    assert pod["spec"]["volumes"] == [
+        {"name": "kiln-socket", "emptyDir": {}},
+        {"name": "kiln-credentials", "secret": {"secretName": "web", "defaultMode": 0o444}},
+    ]
+    assert {"name": "KILN_MAX_ITEM_SIZE", "value": "2097152"} in sidecar["env"]
+
+
+def test_the_sidecar_may_have_the_platforms_user_and_need_not_wait(helm):
+    own = {"containers": ["web"], "waitForCluster": False, "settings": {"servers": "cache"}}
+    pod = patched_pod(helm.render({"podSecurityContext": {"runAsNonRoot": True}, "sidecar": own}))
+    (sidecar,) = pod["spec"]["initContainers"]
+    assert "runAsUser" not in sidecar["securityContext"] and "startupProbe" not in sidecar
+    assert sidecar["args"] == ["near", "cache"]
+
+
+def test_another_chart_can_include_the_sidecar(helm, tmp_path):
+    chart = tmp_path / "shop"
+    shutil.copytree(CHART, chart / "charts/kiln")
+    (chart / "Chart.yaml").write_text("{apiVersion: v2, name: shop, version: 1.0.0}")
+    example = re.search(r"(?s)\n\n(.*?)\*/", (CHART / "templates/_sidecar.tpl").read_text())[1]
+    (chart / "templates").mkdir()
+    (chart / "templates/pod.yaml").write_text(f"apiVersion: v1\nkind: Pod\nmetadata: {{name: web}}\nspec:\n{example}")
+    done = helm.run("template", "kiln", chart, "-n", "shop", "--show-only", "templates/pod.yaml")
+    assert done.returncode == 0, done.stderr
+    patched = patched_pod(helm.render({"sidecar": {"containers": ["web"]}}))["spec"]
+    assert yaml.safe_load(done.stdout)["spec"] == {name: patched[name] for name in ("initContainers", "volumes")}
 
 
 def test_near_pods_can_be_spared_upgrades_and_evictions(helm):

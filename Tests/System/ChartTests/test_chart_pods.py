@@ -1,12 +1,13 @@
 """A sample of the chart's pods as real processes. It holds on a busy machine; `make chart` runs the strict plays."""
 
+import subprocess
 from contextlib import closing
 
 import pytest
 
 from blackbox.waiting import wait_until
 from chart_fixtures import near_client, read_from_shared_memory, secret, write
-from helm import needs_helm
+from helm import needs_helm, patched_pod
 from one_machine import DEADLINE_SECONDS
 from pod_network import APPLICATION, SERVICE, STRANGER
 from traffic import Traffic
@@ -88,3 +89,40 @@ def test_logins_tls_zones_a_memory_file_and_flash(kubernetes, authority):
     with eventually(log_in) as connection:
         eventually(lambda: connection.get(b"a") == b"kept")
         assert connection.statistics("settings")["kiln_flash"] == "/var/cache/kiln/flash"
+
+
+@pytest.mark.parametrize("is_secured", [False, True], ids=["defaults", "logins and TLS"])
+def test_a_sidecar_serves_an_application_of_another_user(kubernetes, authority, is_secured):
+    values = {"replicas": 2, "sidecar": {"containers": ["web"]}}
+    if is_secured:
+        # The certificate names only the service, although the sidecar connects to each pod.
+        certificate, key = authority.sign("service", "DNS:kiln-client.shop.svc")
+        trusted = {"ca.crt": authority.certificate.read_bytes()}
+        served = {"tls.crt": certificate.read_bytes(), "tls.key": key.read_bytes()}
+        own = {"password": b"secret", "client.pem": b"".join(file.read_bytes() for file in authority.sign("client"))}
+        kubernetes.apply([secret("tls", trusted | served), secret("web", trusted | own)])
+        values["auth"] = {"users": ["app:secret"]}
+        values["tls"] = {"existingSecret": "tls", "requireClientCertificates": True}
+        values["sidecar"] |= {"account": "app", "existingSecret": "web"}
+    kubernetes.upgrade(values)
+    pod = kubernetes.add("web", patched_pod(kubernetes.objects.values()))
+    (sidecar,) = pod.spec["initContainers"]
+    # Kubernetes sets such variables unless the application's pod turns them off.
+    sidecar["env"].append({"name": "KILN_CLIENT_PORT", "value": f"tcp://{SERVICE}:11211"})
+
+    def await_success(container, command):
+        wait_until(lambda: pod.succeeds(container, command), lambda: pod.log()[:3000], DEADLINE_SECONDS)
+
+    # The second process finds the socket file that the first has left.
+    for value in ("sale", "sold"):
+        pod.kill()
+        pod.start(sidecar)
+        for probe in ("startupProbe", "livenessProbe"):
+            await_success(sidecar, sidecar[probe]["exec"]["command"])
+        await_success(pod.container, ["/kiln", "set", "banner", value, "--server", "/run/kiln/near.sock"])
+        with near_client(kubernetes, pod.folder / "kiln-socket") as client, closing(client.region()) as region:
+            assert eventually(lambda: read_from_shared_memory(client, region, "banner")) == value.encode()
+    assert (pod.folder / "kiln-socket/near.sock").stat().st_uid == 11211
+    listening = subprocess.check_output(["ip", "netns", "exec", pod.namespace, "ss", "-Hltun"], text=True)
+    assert [line.split()[4] for line in listening.splitlines()] == ["127.0.0.1:31211"]
+    pod.terminate()

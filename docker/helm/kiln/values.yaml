@@ -104,7 +104,26 @@ metrics:
   # Required with logins: a Secret with the entries user and password, for an account with the stats right.
   loginSecret: ""
 
-# A near node on every machine. Pods reach it by mounting hostPath.
+# A near node in an application's own pod. It needs no root, no host path and no cluster key.
+sidecar:
+  # Names of application containers. The ConfigMap NAME-sidecar gets a patch for `kubectl patch` under each name.
+  # A chart that depends on this one can include templates/_sidecar.tpl instead.
+  containers: []
+  # Required with logins. The application gets this account's rights and prefix.
+  account: ""
+  # A Secret in the application's namespace. It needs the entry password for logins, ca.crt for TLS, and client.pem
+  # (a certificate and its key) for tls.requireClientCertificates.
+  existingSecret: ""
+  # Start the application only when the near node serves. Otherwise its first requests may be refused.
+  waitForCluster: true
+  resources:
+    requests: {cpu: 50m}
+    limits: {memory: 256Mi}
+  # Options of `kiln near`. With TLS, the cluster's certificate must include the name in servers, which is
+  # NAME-client.NAMESPACE.svc by default.
+  settings: {}
+
+# A near node on every machine, as a member of the cluster. Pods reach it by mounting hostPath.
 near:
   enabled: false
   # The directory of near.sock on the machine. The default is /run/kiln/NAMESPACE/NAME.
