@@ -104,7 +104,7 @@ def starve(world: World, draw: random.Random) -> Iterator[str]:
 
 def fill_disk(world: World, draw: random.Random) -> Iterator[str]:
     """Not a byte more fits on a node's disk."""
-    number = draw.randrange(len(world.nodes))
+    number = draw.randrange(len(world.members))
     filler = world.disk(number).parent / "filler"
     with filler.open("wb", buffering=0) as file:
         try:

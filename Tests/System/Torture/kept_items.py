@@ -37,7 +37,7 @@ def reboot_all(world: World, draw: random.Random) -> Iterator[str]:
 
 def skip_files(world: World, draw: random.Random) -> Iterator[str]:
     """Runs one process of a node without its files, so that the next process finds stale items."""
-    number = draw.randrange(len(world.nodes))
+    number = draw.randrange(len(world.members))
     world.nodes[number].kill()
     world.without_files.add(number)
     world.restart(number)
@@ -50,8 +50,8 @@ def skip_files(world: World, draw: random.Random) -> Iterator[str]:
 
 
 def restart_all(world: World, draw: random.Random) -> None:
-    """Starts all nodes in a random order."""
-    for number in draw.sample(range(len(world.nodes)), len(world.nodes)):
+    """Starts all members in a random order, and then the guests, whose start waits for a cluster."""
+    for number in [*draw.sample(range(len(world.members)), len(world.members)), *world.guests]:
         world.restart(number)
 
 

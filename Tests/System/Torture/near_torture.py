@@ -16,7 +16,6 @@ import time
 from collections.abc import Iterator
 from pathlib import Path
 
-from blackbox.region import Client
 from blackbox.servers import REPOSITORY
 from blackbox.wire import ServerClosed
 from driver import Driver, parse, parser, set_switches
@@ -31,7 +30,7 @@ HEALING_SECONDS = 60.0
 READS_BETWEEN = 5_000
 COPYING_SECONDS = 60.0
 #: A near node whose programs find nothing for so long is killed: owners give no copies to one that they had to wait for,
-#: for ten seconds and more, but know nothing of one that starts again.
+#: for ten seconds and more, but know nothing of one that starts again under another name.
 PATIENCE_SECONDS = 4.0
 
 
@@ -143,11 +142,10 @@ class Disturber(threading.Thread):
 
 
 def pin_keys(world: World) -> None:
-    """Has the first keys copied, whoever reads them. A node's operators are who can open its socket."""
-    with Client(world.socket(world.near[0])) as client:
-        for key in range(PINNED):
-            reply = client.ask(b"kiln hotkeys pin near-%d copies=1\r\n" % key)
-            assert reply.startswith(b"VALUE "), reply
+    """Pins the first keys, on an owner's machine, because a guest has no right to do so."""
+    for key in range(PINNED):
+        command = world.command(0, "hotkeys", "pin", f"near-{key}", "--copies", "1")
+        subprocess.run(command, stdout=subprocess.DEVNULL, check=True, timeout=60)
 
 
 class NearTorture(Driver):
@@ -160,7 +158,10 @@ class NearTorture(Driver):
 
     def run(self) -> int:
         self.say(f"seed {self.options.seed}, {OWNERS} owners, {NEAR_NODES} near nodes with {PROGRAMS} programs each")
-        with tempfile.TemporaryDirectory() as folder, World(OWNERS + NEAR_NODES, near=NEAR_NODES) as world:
+        with (
+            tempfile.TemporaryDirectory() as folder,
+            World(OWNERS + NEAR_NODES, near=NEAR_NODES, near_members=self.options.near_members) as world,
+        ):
             board = Board(Path(folder) / "board", NEAR_NODES, PROGRAMS)
             pin_keys(world)
             programs = Programs(world, board, Path(folder))

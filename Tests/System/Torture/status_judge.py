@@ -58,7 +58,10 @@ class StatusJudge:
     def _watch(self, done: Event) -> None:
         while not done.wait(1):
             began = time.monotonic()
-            for number in range(len(self.world.nodes)) if (failing := self.failing_nodes()) else ():
+            failing = self.failing_nodes()
+            # A guest that is dead or cut off is a client that has gone, so only that guest must warn.
+            concerns_all = any(number not in self.world.guests for number in failing)
+            for number in range(len(self.world.nodes)) if concerns_all else failing:
                 warnings = self.warnings(number)
                 # OK can be right after a fault, and at the start of the next one.
                 if warnings is None or not self.world.broken_since < began - PERIOD_SECONDS:

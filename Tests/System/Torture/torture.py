@@ -45,6 +45,7 @@ class Torture(Driver):
         with World(
             count,
             near=options.near,
+            near_members=options.near_members,
             threads=options.threads,
             has_memory_files=options.memory_file,
             saves=options.save_to,
@@ -190,8 +191,8 @@ def main(arguments: list[str]) -> int:
     words.add_argument("--backups", action="store_true", help="all keys are backed up, and must survive one machine's faults")
     words.add_argument("--long-faults", type=int, default=0, help="judge kiln status, and end with this many long faults")
     options = parse(words, arguments)
-    if options.near and (options.memory_file or options.save_to):
-        words.error("--near cannot be combined with --memory-file or --save-to, whose faults stop all nodes")
+    if options.near and options.near_members and (options.memory_file or options.save_to):
+        words.error("--near-members cannot be combined with --memory-file or --save-to, whose faults stop all nodes")
     for fault in set(options.fault or []) - {*faults_of(options), CROSS}:
         words.error(f"--fault {fault} needs {'--save-to' if fault in SAVE_TO_FAULTS else '--memory-file'}")
     set_switches(options)

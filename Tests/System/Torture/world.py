@@ -51,6 +51,7 @@ class World(Cluster):
         threads: int = 2,
         memory: int = 64,
         near: int = 0,
+        near_members: bool = False,
         has_memory_files: bool = False,
         saves: bool = False,
         backs_up: bool = False,
@@ -60,6 +61,9 @@ class World(Cluster):
         self.network = Network(count) if self.is_apart else None
         self.clock_seconds = dict.fromkeys(range(count), 0)
         self.near = range(count - near, count)
+        #: The near nodes that connect like clients, and the number of their processes so far.
+        self.guests = range(0) if near_members else self.near
+        self._guest_starts = 0
         self.memory = memory
         self.has_memory_files = has_memory_files
         self.saves = saves
@@ -85,9 +89,9 @@ class World(Cluster):
             raise
 
     def _start(self, number: int) -> Node:
-        flags = ["-t", str(self.threads), "-m", str(self.memory), "--node-name", f"n{number}", "-c", "512"]
+        flags = ["-t", str(self.threads), "-m", str(self.memory), "-c", "512"]
         if number in self.near:
-            # As `kiln near` has it: what starts again is another member.
+            # As `kiln near` has it: what starts again is another node.
             flags += ["--weight", "0", "-s", str(self.socket(number)), "-a", "777", "--near-memory", "8"]
         else:
             flags += ["--data-dir", str(self.disk(number))]
@@ -97,7 +101,10 @@ class World(Cluster):
                 flags += ["--memory-file", str(self.memory_path(number))]
             if self.saves and number not in self.without_files:
                 flags += ["--save-to", str(self.directory / f"n{number}.items")]
-        others = [node.peer for node in self.nodes if node.is_running()]
+        if number in self.guests:
+            return self._start_guest(number, flags)
+        flags += ["--node-name", f"n{number}"]
+        others = [node.peer for node in self.live()]
         if others:
             flags += ["--join", ",".join(others)]
         if self.network is None:
@@ -107,6 +114,26 @@ class World(Cluster):
             key.write_text("5a" * 32)
             key.chmod(0o600)
         return TortureNode(self.network, number, self.clock_seconds[number], "--cluster-key-file", str(key), *flags)
+
+    def _start_guest(self, number: int, flags: list[str]) -> Node:
+        # Owners ban a guest by its name, so with one name it would get no copies for most of a run.
+        self._guest_starts += 1
+        flags = [*flags, "--node-name", f"n{number}-{self._guest_starts}"]
+        flags += ["--servers", ",".join(node.name for node in self.members)]
+        if self.network is None:
+            return Node(*flags)
+        return TortureNode(self.network, number, self.clock_seconds[number], *flags)
+
+    @property
+    def members(self) -> list[Node]:
+        return [node for number, node in enumerate(self.nodes) if number not in self.guests]
+
+    def live(self) -> list[Node]:
+        """Returns the members that are running."""
+        return [node for node in self.members if node.is_running()]
+
+    def await_ring(self, count: int) -> float:
+        return super().await_ring(count - len(self.guests))
 
     def restart(self, number: int) -> None:
         node = self.nodes[number]
@@ -170,21 +197,24 @@ class World(Cluster):
         return not any(start < last and first < end for first, last in self.troubles)
 
     def is_whole(self) -> bool:
-        """Returns true if all nodes serve by the same table, and it contains all of them."""
+        """Returns true if all nodes serve by the same table, and it contains all members."""
         epochs = set()
-        for node in self.nodes:
+        for number, node in enumerate(self.nodes):
             if not node.is_running():
                 return False
             with node.connect(timeout=1) as connection:
                 numbers = connection.statistics("cluster")
             if int(numbers["cluster_serve_lease_ms"]) <= 0:
                 return False
+            if number in self.guests:
+                epochs.add(int(numbers["cluster_installed_epoch"]))
+                continue
             answer = node.verb("members")
             # Of a near node that was killed nothing is missed.
             members = [one for one in answer["members"] if one["weight"] > 0 or one["state"] == "alive"]
             if any(not member["in_ring"] or member["state"] != "alive" for member in members):
                 return False
-            if len(members) != len(self.nodes) or numbers["cluster_settled_epoch"] != str(answer["epoch"]):
+            if len(members) != len(self.members) or numbers["cluster_settled_epoch"] != str(answer["epoch"]):
                 return False
             epochs.add(answer["epoch"])
         return len(epochs) == 1
