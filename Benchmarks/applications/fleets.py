@@ -82,15 +82,6 @@ class Fleet(ABC):
         return counts["requests"], counts["forwarded"]
 
 
-class ClusterWithNearNodes(NetworkCluster):
-    """A cluster whose ring also has near nodes, which others start."""
-
-    near_nodes = 0
-
-    def await_ring(self, count: int) -> float:
-        return super().await_ring(count + self.near_nodes)
-
-
 class KilnFleet(Fleet):
     """A cluster with data directories, and with default settings unless `flags` changes them."""
 
@@ -99,7 +90,7 @@ class KilnFleet(Fleet):
         key = directory / "cluster.key"
         key.touch(0o600)
         key.write_text(os.urandom(32).hex())
-        self._cluster = ClusterWithNearNodes(SIZE, key, *LOOPBACK, *flags)
+        self._cluster = NetworkCluster(SIZE, key, *LOOPBACK, *flags)
         self.network = self._cluster.network
 
     @property
@@ -123,10 +114,6 @@ class KilnFleet(Fleet):
         if outdated := [pattern for pattern in listed if pattern not in patterns]:
             self._administer("backup", "--remove", *outdated)
         self._administer("backup", "--force", "--wait", *patterns)
-
-    def expect_near_node(self) -> None:
-        """Makes `await_health` wait for one more member."""
-        self._cluster.near_nodes += 1
 
     def await_health(self) -> None:
         await_balance(self._cluster)

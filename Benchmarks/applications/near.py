@@ -12,7 +12,6 @@ from collections import Counter
 from contextlib import ExitStack, closing
 from pathlib import Path
 
-from blackbox.near import NearNode
 from blackbox.network import reason_to_skip
 from blackbox.region import Client
 from blackbox.servers import REPOSITORY
@@ -23,6 +22,7 @@ from .fleets import KilnFleet
 from .records import Page
 from .sites import Django
 from .traffic import Browser, visiting
+from .ways import Near
 
 #: The node adds up the reads from shared memory four times a second.
 COUNTING_SECONDS = 1.0
@@ -83,7 +83,7 @@ def measure(options: argparse.Namespace) -> dict[str, float]:
         fleet = stack.enter_context(closing(KilnFleet(directory, [])))
         stack.enter_context(fleet.network.inside())
         fleet.await_health()
-        stack.enter_context(NearNode(fleet.network.address(0), socket, "--cluster-key-file", directory / "cluster.key"))
+        Near(holds_socket=False).start(directory, stack)
         use_near_backend(directory, socket)
         site = NearDjango(directory / "django", options.objects)
         stack.callback(site.stop)

@@ -234,7 +234,7 @@ def play_round(stage: Stage, applications: list[Application], number: int) -> Ro
     stage.outage_counts.update(outage.victim for outage in outages)
     count = max((stage.outage_counts[outage.victim] for outage in outages), default=0)
     played = Round(job.servers, job.play, number, outages, recovered, pages, *fleet.take_counts())
-    return with_censuses(replace(played, way=job.way, outage_count=count), applications, owners)
+    return with_censuses(replace(played, way=job.way, backups=job.backups, outage_count=count), applications, owners)
 
 
 def write_log(folder: Path, stage: Stage, played: Round) -> None:
@@ -268,8 +268,6 @@ def run(job: Job) -> list[Round]:
         fleet = stack.enter_context(closing(KilnFleet(directory, flags) if job.servers == "kiln" else MemcachedFleet()))
         stack.enter_context(fleet.network.inside())
         way.start(directory, stack)
-        if isinstance(fleet, KilnFleet) and isinstance(way, Near):
-            fleet.expect_near_node()
         applications = [APPLICATIONS[name](directory / name, way.addresses(job.names)) for name in job.applications]
         for application in applications:
             stack.callback(application.stop)

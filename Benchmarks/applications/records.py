@@ -105,6 +105,8 @@ class Round:
     unchanged_items_lost: int = 0
     #: 1 in the victim's first outage on this set of servers, 2 in its second, and so on.
     outage_count: int = 1
+    #: The value of `--backups`.
+    backups: str = "none"
 
     def pages_of(self, application: str) -> list[Page]:
         return [page for page in self.pages if page.application == application]

@@ -16,6 +16,10 @@ LEAST_NEAR_KILLS = 5
 REPEATED_PAUSES = 3
 RETURNING_PERCENT = 99
 LOGGED_OUT_PERCENT = 5
+#: The faults that backups hide from users.
+BACKUP_PLAYS = ("kill", "pause", "cut")
+#: The applications whose values are sessions, which the recipes back up.
+SESSION_APPLICATIONS = ("sessions", "ruby")
 
 
 @dataclass(frozen=True)
@@ -65,6 +69,23 @@ def ruby_users(rounds: list[Round]) -> Target:
     return judged(title, measured, f"{LOGGED_OUT_PERCENT} %", is_met, rounds, LEAST_NEAR_KILLS)
 
 
+def count_stale(rounds: list[Round], ignored: tuple[str, ...] = ()) -> int:
+    """Counts the stale values that pages showed, and those that stayed in the cache."""
+    shown = sum(page.stale_values for one in rounds for page in one.pages if page.application not in ignored)
+    return shown + sum(count for one in rounds for name, count in one.stale_objects.items() if name not in ignored)
+
+
+def with_backups(rounds: list[Round]) -> Iterator[Target]:
+    counts = {}
+    if rounds[0].way == "near":
+        counts["logouts with backups"] = sum(page.is_logout for one in rounds for page in one.pages)
+        counts["stale values with backups"] = count_stale(rounds)
+    elif (rounds[0].way, rounds[0].backups) == ("list", "recipes"):
+        counts["stale values of keys without a backup"] = count_stale(rounds, SESSION_APPLICATIONS)
+    for title, found in counts.items():
+        yield judged(title, str(found), "0", found == 0, rounds, least_rounds=1)
+
+
 def targets_of(all_rounds: list[Round]) -> Iterator[Target]:
     """Yields the targets that apply to Kiln's rounds."""
     for way, play in dict.fromkeys((played.way, played.play) for played in all_rounds if played.servers == "kiln"):
@@ -77,5 +98,7 @@ def targets_of(all_rounds: list[Round]) -> Iterator[Target]:
                 yield third_pause(rounds)
             if play in (*LOGOUTS_PER_ROUND, "pause-again") and any(played.unchanged_items for played in rounds):
                 yield returning_items(rounds)
+        if play in BACKUP_PLAYS and rounds[0].backups != "none":
+            yield from with_backups(rounds)
         if play == "near-kill" and "ruby" in applications:
             yield ruby_users(rounds)

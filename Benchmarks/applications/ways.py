@@ -113,8 +113,7 @@ class Near(Way):
         return (self._directory / "near.log").read_text()
 
     def _start_process(self) -> None:
-        command = [str(kiln_binary().absolute()), "near", "--join", ",".join(map(Network.address, range(SIZE)))]
-        command += ["-s", self.addresses(1)[0], "--cluster-key-file", str(self._directory / "cluster.key")]
+        command = [str(kiln_binary().absolute()), "near", ",".join(ADDRESSES), "-s", self.addresses(1)[0]]
         log = self._directory / "near.log"
         if self._listener is None:
             self._process = start_process(command, log, SWIFT_BACKTRACE="enable=no")

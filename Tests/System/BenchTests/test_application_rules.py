@@ -236,3 +236,20 @@ def test_each_play_runs_only_where_it_applies(monkeypatch):
 def test_haproxy_gets_the_manuals_settings():
     settings = haproxy_settings()
     assert "option httpchk GET /readyz" in settings and settings.endswith(" 10.77.0.3:11211\n")
+
+
+@pytest.mark.parametrize(
+    ("way", "backups", "page", "is_missed"),
+    [
+        ("near", "recipes", Page("ruby", 1), False),
+        ("near", "recipes", Page("ruby", 1, is_logout=True), True),
+        ("near", "all", Page("ruby", 1, stale_values=1), True),
+        ("near", "none", Page("ruby", 1, is_logout=True), False),
+        ("list", "recipes", Page("oslo", 1, stale_values=1), True),
+        ("list", "recipes", Page("ruby", 1, stale_values=1, is_logout=True), False),
+        ("list", "all", Page("oslo", 1, stale_values=1), False),
+    ],
+)
+def test_backups_allow_no_logout_and_no_stale_value(way, backups, page, is_missed):
+    played = replace(round_of("pause", page), way=way, backups=backups)
+    assert bool(report_on([played], [page.application], 1, False).missed) == is_missed
