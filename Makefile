@@ -89,8 +89,8 @@ fuzz-night:  ## run a billion fuzzer executions; takes a weekend
 	RUNS=150000000 scripts/fuzz
 
 torture:  ## inject faults into real nodes for TIME=600 seconds, half of them with kept items, and check what clients saw; ARGS="--nodes 3 --seed 7"
-	TIME=$$(($(or $(TIME),600) / 2)) scripts/torture --follow --near 1 $(ARGS)
-	TIME=$$(($(or $(TIME),600) / 2)) scripts/torture --follow --memory-file --save-to $(ARGS)
+	TIME=$$(($(or $(TIME),600) / 2)) scripts/torture --follow $(ARGS)
+	TIME=$$(($(or $(TIME),600) / 2)) scripts/torture --follow --memory-file --save-to $(ARGS) $(if $(filter --near-members,$(ARGS)),--near 0)
 
 torture-teeth:  ## check that the torture test detects each deliberately broken node
 	TIME=$(or $(TIME),90) scripts/torture teeth $(ARGS)

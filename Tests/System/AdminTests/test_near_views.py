@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from blackbox.cluster import Cluster, Node, run_kiln
-from blackbox.region import Client, Region
+from blackbox.region import C, Client, Region
 from blackbox.waiting import wait_until
 from browser import Page
 from pages import api, metrics
@@ -125,9 +125,9 @@ def test_why_names_the_near_nodes_that_hold_a_key(cluster: NearCluster) -> None:
 
 
 def test_why_says_what_keeps_a_key_out_of_shared_memory(cluster: NearCluster) -> None:
-    cluster.write("large", b"v" * 300_000)
+    cluster.write("large", b"v" * (C["VALUE_LIMIT"] + 1))
     assert cluster.nodes[0].why("large")["near"]["refusal"] == "too_large"
-    assert "256 KiB" in run_kiln("why", "large", "--server", cluster.nodes[0].name).stdout
+    assert "1 MiB" in run_kiln("why", "large", "--server", cluster.nodes[0].name).stdout
 
 
 @pytest.mark.parametrize("entry", ["owner", "other"])

@@ -18,7 +18,7 @@ def test_each_prefix_shows_its_items_even_if_it_matches_none():
         node = cluster.nodes[0]
         fill(node, [*SESSIONS, b"row:1"])
         shown = backup(node, "session:*", "sesion:*", "--wait").stdout
-        assert "120 of session:*, 120 with a second copy" in shown and "none match sesion:*" in shown
+        assert "120 of session:*, 120 with a backup" in shown and "none match sesion:*" in shown
 
 
 def test_items_that_the_backup_node_refuses_are_not_protected():

@@ -8,7 +8,7 @@ import pytest
 
 from blackbox import binary
 from blackbox.cluster import Node, run_kiln
-from blackbox.region import Region
+from blackbox.region import C, Region
 from blackbox.waiting import wait_until
 from blackbox.wire import Connection
 from test_near_region import NEAR, NearCluster
@@ -134,7 +134,7 @@ def test_whatever_removes_an_item_ends_its_copy(cluster: NearCluster, region: Re
 
 
 def test_a_hot_value_too_large_for_the_region_still_gets_a_copy(cluster: NearCluster, region: Region) -> None:
-    value = b"x" * 300_000
+    value = b"x" * (C["VALUE_LIMIT"] + 1)
     cluster.pin("large", value)
     with cluster.nodes[NEAR].connect() as near:
         hold(cluster, near, "large", value)

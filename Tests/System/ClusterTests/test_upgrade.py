@@ -14,6 +14,9 @@ import pytest
 
 from bench import end_of, start, wait_for_reads
 from blackbox.cluster import Cluster, Node, run_kiln
+from blackbox.guests import Guest, key_of_each_owner, store
+from blackbox.restarting import restart
+from blackbox.servers import kiln_binary
 from blackbox.timing import Timing
 from blackbox.waiting import wait_until
 from test_backups import protect
@@ -109,3 +112,40 @@ def test_sealed_messages_are_read_by_both_releases(monkeypatch: pytest.MonkeyPat
             cluster.await_ring(3)
             time.sleep(1)  # Some rounds of gossip.
             assert [refused(node) for node in cluster.nodes] == [0, 0, 0], f"after n{number}"
+
+
+needs_former = pytest.mark.skipif(
+    "KILN_FORMER_BINARY" not in os.environ, reason="needs an executable of the previous release"
+)
+
+
+def assert_coherent(near: Guest, cluster: Cluster, prefix: str) -> None:
+    for key in key_of_each_owner(cluster, prefix):
+        near.hold(near, key, b"old")
+        store(cluster.nodes[0], key, b"new")
+        assert b"old" not in (near.copy(key), near.get(key))
+
+
+@needs_former
+@pytest.mark.parametrize("order", ["near 0 1 2", "0 1 2 near"], ids=["first", "last"])
+def test_near_nodes_are_upgraded_with_their_options(monkeypatch: pytest.MonkeyPatch, tmp_path: Path, order: str) -> None:
+    ours, installed, key = kiln_binary().resolve(), tmp_path / "kiln", tmp_path / "cluster.key"
+    installed.symlink_to(Path(os.environ["KILN_FORMER_BINARY"]).resolve())
+    monkeypatch.setenv("KILN_BINARY", str(installed))
+    key.write_text(os.urandom(32).hex())
+    key.chmod(0o600)
+    flags = ("--cluster-key-file", str(key))
+    with Cluster([1, 1, 1], *flags) as cluster, Guest(f"--join={cluster.nodes[0].peer}", *flags) as member:
+        assert_coherent(member, cluster, "before:")
+        installed.unlink()
+        installed.symlink_to(ours)
+        # This one connects like a client, which it can once the owners are upgraded.
+        with Guest(cluster.nodes[0].name, waits=False) as guest:
+            for name in order.split():
+                node = member if name == "near" else cluster.nodes[int(name)]
+                restart(str(member.path) if node is member else node.name)
+                assert Path(f"/proc/{node.process.pid}/exe").readlink() == ours
+                member.detach()
+                assert_coherent(member, cluster, f"after-{name}:")
+            guest.await_socket()
+            assert_coherent(guest, cluster, "guest:")
