@@ -288,6 +288,7 @@ extension WholeCluster {
         guard frame.header.kind != .backup else {
             return try judgeAcceptance(ofBackup: frame, answer: answer, loop)
         }
+        if frame.link.guest != nil { try judgeLease(in: answer, loop) }
         guard frame.header.kind == .handOff else { return count(frame, answer: answer, loop) }
         world.coverage.add(.handOffMessages)
         let verdict = HandOffHeader(answer.span.bytes)

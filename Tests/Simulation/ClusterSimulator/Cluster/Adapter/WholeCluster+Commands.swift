@@ -118,6 +118,7 @@ extension WholeCluster {
     private mutating func take(
         _ frame: ClusterFrame, from peer: ClusterPeer, _ loop: ClusterLoop
     ) throws(Finding) {
+        guard !isWithheld(frame) else { return }
         let start = loop.reply.bytes.count
         do {
             try frame.payload.withUnsafeBytes {

@@ -112,6 +112,30 @@ extension WholeCluster {
         try settle(within: ClusterSimulation.recovery, "a lost owner comes back")
     }
 
+    /// Loses the reply to a forwarded write that reaches its backup node, and then the owner.
+    ///
+    /// The sender repeats the write, and the ledger objects if it takes effect twice.
+    mutating func loseReplyAndOwner() throws(Finding) {
+        guard let list = try awaitProtection(), isMissingNoDisk else { return }
+        let owners = nodes.indices.filter { !chosenKeys(of: $0, list).isEmpty }
+        guard let owner = backups.random.pick(owners),
+            let key = backups.random.pick(chosenKeys(of: owner, list)),
+            let entry = backups.random.pick(nodes.indices.filter { $0 != owner })
+        else { return }
+        world.note("drill: the reply to a write of key-\(key) is lost, and \(nodes[owner].name)")
+        let write = make(.set, key, ClusterClient.driller, seconds: 0)
+        sendAsDriller(write, over: try connectDriller(to: entry))
+        try run(atMost: Self.drillPatience) { _ in write.hasWritten || write.isAnswered }
+        let links = try blockLinks(of: entry) { $0.receiver == owner }
+        try run(until: world.now + 50_000_000)
+        let absence = backups.random.chance(permille: 500) ? 200_000_000 : Self.lossTime
+        stop(owner, losingPower: false, forHowLong: absence)
+        for link in links { link.isBlocked = false }
+        try run(until: world.now + absence)
+        try run(atMost: 2 * Self.outagePatience) { _ in write.isAnswered }
+        try settle(within: ClusterSimulation.recovery, "a lost owner comes back")
+    }
+
     /// Has the cluster discard items that are not backed up, and then backs up all keys.
     ///
     /// The discarded items are still in their owners' memory, where the scan finds them.

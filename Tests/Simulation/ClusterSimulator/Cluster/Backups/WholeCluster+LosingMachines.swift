@@ -34,6 +34,7 @@ extension WholeCluster {
         try loseMachineDuringEvent(&values)
         if backups.random.chance(permille: 500) { try delayBackupNode() }
         if backups.random.chance(permille: 350) { try loseOwnerWithWrite() }
+        if backups.random.chance(permille: 350) { try loseReplyAndOwner() }
         if backups.random.chance(permille: 350) { try chooseForgottenKeys() }
         (areClientsHeld, backups.isDrilling) = (false, false)
         try backUp(adding: [], removing: leaderControl?.topology?.ring.backups.prefixes ?? [])

@@ -20,6 +20,8 @@ struct ClusterGuest {
     var isStopping = false
     /// True if no other process follows.
     var isRetired = false
+    /// The time until which the guest renews its leases, but acknowledges no invalidation.
+    var withholdsUntil: Int64 = 0
 }
 
 extension WholeCluster {
@@ -120,8 +122,17 @@ extension WholeCluster {
                 at: clock(of: node.index))
             guard verdict == .install else { return }
             throw Finding("a guest uses one cluster", "\(node.name) accepts a second")
+        case 55..<65: node.guest?.withholdsUntil = world.now + 1_500_000_000
         default: break
         }
+    }
+
+    /// Returns true for an acknowledgement that a faulty guest does not send.
+    func isWithheld(_ frame: ClusterFrame) -> Bool {
+        guard world.now < nodes[frame.sender.machine].guest?.withholdsUntil ?? 0,
+            case .acknowledged = try? CoherenceMessage(protobuf: frame.payload).body
+        else { return false }
+        return true
     }
 
     /// Returns a random member if it runs, and a connection to it would open.
@@ -176,6 +187,17 @@ extension WholeCluster {
     }
 
     // MARK: Checks
+
+    /// Checks that a read lease in an owner's answer ends before its serve lease.
+    func judgeLease(in answer: [UInt8], _ loop: ClusterLoop) throws(Finding) {
+        guard case .lease(let lease) = try? CoherenceMessage(protobuf: answer).body,
+            lease.grant.nanoseconds > 0, let end = process(loop.address)?.lease.end,
+            loop.clock + Interval(nanoseconds: lease.grant.nanoseconds) > end
+        else { return }
+        throw Finding(
+            "a read lease ends before its owner's serve lease",
+            "m\(loop.address.machine) grants \(lease.grant)")
+    }
 
     private mutating func judgeCopies(ofGuest node: ClusterNode) throws(Finding) {
         try judgeNearCopies(on: node)
