@@ -35,6 +35,8 @@ IDLE_CPU = "an owner's CPU with idle near nodes, ms/s"
 INSTRUCTIONS = "the owner's instructions for a forwarded read"
 #: The highest ratios to 0.3.0.
 TARGETS = {FIRST_HIT: 0.5, IDLE_CPU: 0.5, INSTRUCTIONS: 1.03}
+#: Periodic work is subtracted by time, so a single count can be wrong by a tenth on a busy machine.
+ROUNDS = 7
 
 #: Returns the argument of `kiln near` that leads to a node.
 Way = Callable[[Node], str]
@@ -85,7 +87,7 @@ def forwarded_read(program: Path, way: Way, requests: int) -> float:
         counted = Counted(program, Path(folder))
         with counted.use():
             cluster = Cluster([1])
-        owner, keys = cluster.nodes[0], [b"key%d" % number for number in range(WARM_UP + requests)]
+        owner, keys = cluster.nodes[0], [b"key%d" % number for number in range(ROUNDS * (WARM_UP + requests))]
         with cluster, owner.connect() as writer, Guest(way(owner)) as near, near.connect() as reader:
             for key in keys:
                 assert writer.set(key, VALUE) == b"STORED"
@@ -95,7 +97,7 @@ def forwarded_read(program: Path, way: Way, requests: int) -> float:
                 hits = sum(reader.get(keys.pop()) == VALUE for _ in range(count))
                 assert hits >= 0.998 * count, f"{hits} hits in {count} reads: the machine is too busy"
 
-            return per_request(counted, [owner], requests, read)
+            return statistics.median(per_request(counted, [owner], requests, read) for _ in range(ROUNDS))
 
 
 def measure(program: Path, way: Way, options: argparse.Namespace) -> dict[str, float]:
