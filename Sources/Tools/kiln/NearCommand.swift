@@ -88,9 +88,12 @@ struct NearCommand: ParsableCommand {
         }
         let given = Array(ServeArguments.rewriting(words).dropFirst())
         do { _ = try ServeCommand.parse(given) } catch {
-            guard ServeCommand.exitCode(for: error) == .validationFailure else { throw error }
+            let message = ServeCommand.message(for: error)
+            guard ServeCommand.exitCode(for: error) == .validationFailure,
+                Kiln.unknownOption(in: words, message) == nil
+            else { throw error }
             // This shows the usage of `kiln near`, in which the servers come first.
-            throw ValidationError(ServeCommand.message(for: error))
+            throw ValidationError(message)
         }
         let (arguments, asksForPort) = try Self.arguments(
             given, environment: ServeStart.variables())
