@@ -90,7 +90,7 @@ def test_a_lost_majority_is_critical():
 
 def test_two_nodes_do_not_survive_every_loss():
     with Cluster([1, 1]) as cluster:
-        assert "three nodes" in await_problem(cluster.nodes[0], "resilience", "one voter")["advice"]
+        assert "three running nodes" in await_problem(cluster.nodes[0], "resilience", "one voter")["advice"]
 
 
 def test_keys_without_a_backup_node_are_named():

@@ -10,6 +10,8 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
 from blackbox.servers import REPOSITORY, kiln_binary
 
 #: Stands for the seconds that a reader takes after starting the nodes.
@@ -57,8 +59,12 @@ def test_the_readme_and_the_pages_for_users(tmp_path: Path) -> None:
     assert re.search(r"holding nightly-report with token \d+", output), output
 
 
-def test_getting_started(tmp_path: Path) -> None:
+@pytest.mark.parametrize("restarts", [False, pytest.param(True, marks=pytest.mark.timed)])
+def test_getting_started(tmp_path: Path, restarts: bool) -> None:
     cluster, *steps, failure = blocks("docs/getting-started/tutorial.md")
+    if not restarts:
+        # A restart in place has two seconds, which an overloaded machine can miss.
+        steps = [re.sub(r"(?m)^kiln restart .*$", "", step) for step in steps]
     assert "sleep 5\n" in failure
     failure = failure.replace("sleep 5\n", "until kiln members | grep -qE 'dead +no'; do sleep 0.1; done\n")
     # A new owner starts to serve a moment after the member list shows the change.
