@@ -3,8 +3,8 @@
 extension Array {
     /// Removes all elements and keeps the capacity.
     ///
-    /// `removeAll(keepingCapacity:)` takes about 90 instructions even for one or two elements, which
-    /// is all that these arrays hold while one request is in flight.
+    /// `removeAll(keepingCapacity:)` takes about 90 instructions even for one or two elements,
+    /// which is all that these arrays hold while one request is in flight.
     @inline(__always)
     mutating func clear() {
         guard count <= 2 else { return removeAll(keepingCapacity: true) }

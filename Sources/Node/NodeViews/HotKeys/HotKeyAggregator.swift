@@ -147,6 +147,8 @@ package final class HotKeyAggregator: Sendable {
     ///   - loops: The number of event loops on this node.
     ///   - pins: The pinned keys of the whole cluster.
     ///   - banned: The nodes that currently get no copies from this node.
+    ///   - hasGuests: True if guests are connected to this node.
+    ///   - guest: This node's ID if it is a guest itself.
     /// - Returns: The decisions made and the messages to send to other nodes.
     package func merge(
         at now: Instant, _ table: RoutingTable?, loops: Int,
