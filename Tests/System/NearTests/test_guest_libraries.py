@@ -1,4 +1,4 @@
-"""The libraries of earlier releases stay installed with applications; KILN_FORMER_WHEELS names a folder with their wheels."""
+"""Earlier libraries stay installed with applications; KILN_FORMER_WHEELS names a folder with their wheels."""
 
 import os
 import subprocess

@@ -7,7 +7,7 @@ extension ClusterRouter {
     /// Returns true if the cluster backs up a key, so that its commands wait for an owner.
     @inline(__always)
     public func isChosen(_ key: UnsafeRawBufferPointer) -> Bool {
-        isCareful && backups.plan?.table.isChosen(key.bytes) == true
+        isCareful && backups.chosen.contains(key.bytes)
     }
 
     /// True while the node sends or keeps backups, or is giving them up.

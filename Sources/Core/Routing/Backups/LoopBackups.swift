@@ -21,6 +21,8 @@ struct LoopBackups {
 
     /// The plan of the loop's table; nil unless the node has backups or is giving them up.
     private(set) var plan: BackupPlan?
+    /// The plan's prefixes; reading them through the plan would copy its table for each command.
+    private(set) var chosen = BackupList()
     var stream = BackupStream()
     var awaited = AwaitedChanges()
     var expected = ExpectedBackups()
@@ -55,7 +57,7 @@ struct LoopBackups {
         if plan == nil, Self.isLoading(host) {
             loadingUntil = host.now + Self.loadingTime
         }
-        plan = next
+        (plan, chosen) = (next, table.topology.ring.backups)
         stream.install(next)
     }
 
