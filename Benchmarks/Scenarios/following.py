@@ -20,11 +20,10 @@ sys.path[:0] = [str(ROOT / "Benchmarks"), str(ROOT / "Tests/Support")]
 from crowd import CLIENTS, NODES, Cap, bench  # noqa: E402
 
 from blackbox.cluster import Cluster  # noqa: E402
-from blackbox.faults import await_balance  # noqa: E402
 from blackbox.servers import Server  # noqa: E402
-from blackbox.waiting import wait_until  # noqa: E402
 from common.report import cluster_arguments, in_turn, progress  # noqa: E402
 from common.targets import Verdict, at_least, at_most, conclude, markdown  # noqa: E402
+from common.teaching import teach  # noqa: E402
 
 KEYS = 20_000
 HOT_KEY_ROUNDS = 3
@@ -39,24 +38,6 @@ class Figures:
     rate: float
     median_us: float
     cpu_us: float
-
-
-def teach(cluster: Cluster, routing: str, keys: int) -> None:
-    """Sends light traffic until the cluster follows it and forwards under 2 % of the keys."""
-
-    def counts() -> list[int]:
-        numbers = [node.statistics("cluster") for node in cluster.nodes]
-        return [sum(int(one[f"cluster_{name}_keys"]) for one in numbers) for name in ("client", "forwarded")]
-
-    def is_followed() -> bool:
-        before = counts()
-        load = ("--key-count", str(keys), "--routing", routing, "--rate", "4000", "--time", "3", "--warmup", "0")
-        bench([node.name for node in cluster.nodes], *load)
-        asked, forwarded = (last - first for first, last in zip(before, counts(), strict=True))
-        return forwarded < 0.02 * asked and cluster.nodes[0].verb("clients")["state"] != "crossing"
-
-    wait_until(is_followed, lambda: f"the cluster follows {routing}: {cluster.nodes[0].verb('clients')}", 120)
-    await_balance(cluster)
 
 
 def run(servers: Sequence[Server], keys: int, routing: str, seconds: float, warmup: float) -> Figures:

@@ -18,13 +18,13 @@ ROOT = Path(__file__).resolve().parents[2]
 sys.path[:0] = [str(ROOT / "Benchmarks"), str(ROOT / "Tests/Support")]
 
 from crowd import CLIENTS, Cap, bench, preload  # noqa: E402
-from following import teach  # noqa: E402
 
 from blackbox.cluster import Cluster  # noqa: E402
 from blackbox.faults import await_balance  # noqa: E402
 from blackbox.servers import Server  # noqa: E402
 from common.report import cluster_arguments, progress  # noqa: E402
 from common.targets import conclude  # noqa: E402
+from common.teaching import teach  # noqa: E402
 
 KEYS = 20_000
 #: The number of keys and their distribution, by column title.
