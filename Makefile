@@ -1,6 +1,6 @@
 # Every task of the project by name; each is a script in scripts/ that can be run by itself.
 
-.PHONY: test-asan test-tsan fuzz-night help build package package-test run demo test test-full test-stress release-check check clients apps one-hop chart restarts bench bench-peers lint setup install completions manuals asan tsan fuzz simulate soak mutants torture torture-teeth soak-node
+.PHONY: test-asan test-tsan fuzz-night help build package package-test run demo test test-full test-stress release-check check clients apps one-hop chart restarts bench figures lint setup install completions manuals asan tsan fuzz simulate soak mutants torture torture-teeth soak-node
 .DEFAULT_GOAL := help
 
 ARGS ?=
@@ -41,8 +41,8 @@ release-check:  ## run the long checks that have not passed on this commit, and 
 bench:  ## benchmark Kiln against memcached
 	scripts/bench $(ARGS)
 
-bench-peers:  ## measure Kiln, memcached and Redis side by side; writes Benchmarks/Results
-	scripts/bench-peers $(ARGS)
+figures:  ## record every figure of the README in Benchmarks/Results; ARGS=pool records one page
+	Benchmarks/figures.py $(ARGS)
 
 clients:  ## run client libraries' test suites against memcached and a cluster, and compare; ARGS=limits runs one
 	scripts/client-suites $(ARGS)

@@ -26,6 +26,10 @@ RESULTS = REPOSITORY / "Benchmarks/Results"
 FORBIDDEN_OPTIONS = ("--ours", "--peer", "--markdown")
 
 
+class BenchmarkFailed(Exception):
+    """A benchmark ended without a result."""
+
+
 def output_of(*command: str) -> str:
     """Runs a command in the repository and returns its standard output."""
     return subprocess.run(command, cwd=REPOSITORY, stdout=subprocess.PIPE, text=True, check=True).stdout.strip()
@@ -35,7 +39,7 @@ def build_checkout() -> str:
     """Builds Kiln and returns the commit that it was built from."""
     subprocess.run([REPOSITORY / "scripts/build"], check=True)
     commit = f"`{output_of('git', 'rev-parse', '--short=7', 'HEAD')}`"
-    changes = output_of("git", "status", "--porcelain", "--untracked-files=no", "--", ".", ":!*.md")
+    changes = output_of("git", "status", "--porcelain", "--untracked-files=no", "--", ".", ":!*.md", ":!*.svg")
     return f"{commit} with uncommitted changes" if changes else commit
 
 
@@ -70,21 +74,26 @@ def split_report(output: str) -> tuple[str, bool]:
     return (text.rstrip(), True) if isinstance(report, dict) and "passed" in report else (output.rstrip(), False)
 
 
-def run(name: str, command: list[str], memcached: str | None) -> tuple[str, int]:
-    """Runs the benchmark and returns its result as Markdown, with its exit code."""
+def run(name: str, command: list[str], directory: Path, memcached: str | None) -> tuple[str, int]:
+    """Runs the benchmark, copies its plot to `directory`, and returns its result as Markdown, with its exit code."""
     with tempfile.TemporaryDirectory() as folder:
-        page = Path(folder) / "result.md"
+        page = Path(folder) / f"{name}.md"
         environment = {**os.environ, "BENCH_MARKDOWN": str(page), "SWIFT_BACKTRACE": "enable=no"}
         if memcached:
             # Cluster benchmarks start whichever `memcached` comes first on the path.
             (Path(folder) / "memcached").symlink_to(memcached)
             environment |= {"PATH": f"{folder}:{os.environ['PATH']}", "MEMCACHED_BINARY": memcached}
-        done = subprocess.run(command, cwd=REPOSITORY, env=environment, stdout=subprocess.PIPE, text=True)
+        try:
+            done = subprocess.run(command, cwd=REPOSITORY, env=environment, stdout=subprocess.PIPE, text=True)
+        except OSError as error:
+            raise BenchmarkFailed(f"cannot run {command[0]}: {error.strerror}; nothing was recorded") from error
         text, has_report = split_report(done.stdout)
-        print(text)
+        print(text, flush=True)
         # Exit code 1 is a missed target if the script got as far as its report, and a crash otherwise.
         if done.returncode != 0 and not (done.returncode == 1 and has_report):
-            sys.exit(f"the benchmark failed with exit code {done.returncode}; nothing was recorded")
+            raise BenchmarkFailed(f"the benchmark failed with exit code {done.returncode}; nothing was recorded")
+        for plot in Path(folder).glob("*.svg"):
+            shutil.copy(plot, directory)
         return (page.read_text() if page.exists() else f"# {name}\n\n```\n{text}\n```\n"), done.returncode
 
 
@@ -95,10 +104,43 @@ def with_facts(result: str, facts: dict[str, str]) -> str:
     return f"{title}\n\n{lines}\n{body.strip()}\n"
 
 
-def main() -> int:
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+def record(name: str, command: list[str], directory: Path, commit: str, memcached: str | None) -> int:
+    """Runs a benchmark, writes its page, and returns 1 if it missed a target."""
+    directory.mkdir(parents=True, exist_ok=True)
+    hardware = machine()
+    result, status = run(name, command, directory, memcached)
+    facts = {
+        "Commit": commit,
+        "Date": str(datetime.date.today()),
+        "Machine": hardware,
+        "Compared with": ", ".join(peer_versions(result, memcached)),
+        "Command": f"`Benchmarks/record.py {shlex.join([name, *command])}`",
+    }
+    file = directory / f"{name}.md"
+    file.write_text(with_facts(result, facts))
+    print(f"wrote {file}", file=sys.stderr)
+    return status
+
+
+def add_options(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--commit", help="the commit that KILN_BINARY was built from")
     parser.add_argument("--directory", type=Path, default=RESULTS, help="where to write (default: Benchmarks/Results)")
+
+
+def choose_programs(parser: argparse.ArgumentParser, options: argparse.Namespace) -> tuple[str, str | None]:
+    """Builds Kiln unless KILN_BINARY is set, and returns its commit and the path of memcached."""
+    if bool(options.commit) != ("KILN_BINARY" in os.environ):
+        parser.error("KILN_BINARY and --commit must be given together")
+    memcached = shutil.which(os.environ.get("MEMCACHED_BINARY", "memcached"))
+    if memcached is None and "MEMCACHED_BINARY" in os.environ:
+        parser.error(f"MEMCACHED_BINARY is not an executable: {os.environ['MEMCACHED_BINARY']}")
+    commit = f"`{options.commit}`" if options.commit else build_checkout()
+    return commit, memcached and os.path.abspath(memcached)
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    add_options(parser)
     parser.add_argument("name", help="the result's file name, without .md")
     parser.add_argument("command", nargs=argparse.REMAINDER, help="the benchmark, run in the repository's root")
     options = parser.parse_args()
@@ -106,27 +148,10 @@ def main() -> int:
         parser.error("the benchmark's command is missing")
     if any(word.partition("=")[0] in FORBIDDEN_OPTIONS for word in options.command):
         parser.error(f"{', '.join(FORBIDDEN_OPTIONS)} cannot be recorded; set KILN_BINARY or MEMCACHED_BINARY")
-    if bool(options.commit) != ("KILN_BINARY" in os.environ):
-        parser.error("KILN_BINARY and --commit must be given together")
-    memcached = shutil.which(os.environ.get("MEMCACHED_BINARY", "memcached"))
-    if memcached is None and "MEMCACHED_BINARY" in os.environ:
-        parser.error(f"MEMCACHED_BINARY is not an executable: {os.environ['MEMCACHED_BINARY']}")
-    memcached = memcached and os.path.abspath(memcached)
-
-    commit = f"`{options.commit}`" if options.commit else build_checkout()
-    hardware = machine()
-    result, status = run(options.name, options.command, memcached)
-    facts = {
-        "Commit": commit,
-        "Date": str(datetime.date.today()),
-        "Machine": hardware,
-        "Compared with": ", ".join(peer_versions(result, memcached)),
-        "Command": f"`Benchmarks/record.py {shlex.join([options.name, *options.command])}`",
-    }
-    file = options.directory / f"{options.name}.md"
-    file.write_text(with_facts(result, facts))
-    print(f"wrote {file}", file=sys.stderr)
-    return status
+    try:
+        return record(options.name, options.command, options.directory, *choose_programs(parser, options))
+    except BenchmarkFailed as failure:
+        sys.exit(str(failure))
 
 
 if __name__ == "__main__":

@@ -57,7 +57,7 @@ def plays(text: str) -> dict[str, int | None]:
     return {some_of(PLAYS)(name)[0]: count(rounds) if colon else None for name, colon, rounds in parts}
 
 
-def parse_options() -> argparse.Namespace:
+def parse_options(words: list[str] | None = None) -> argparse.Namespace:
     parser = cluster_arguments(__doc__)
     parser.prog = "scripts/apps"
     add = parser.add_argument
@@ -91,7 +91,7 @@ def parse_options() -> argparse.Namespace:
     )
     add("--ignore-timeouts", action="store_true", help="do not hold timeouts against Kiln, for a busy machine")
     add("--logs", type=Path, metavar="FOLDER", help="write each round's bad pages and server logs there")
-    return parser.parse_args()
+    return parser.parse_args(words)
 
 
 def stop_on_first_signal() -> None:
