@@ -127,7 +127,7 @@ def load(simulate: Simulator, options: argparse.Namespace) -> list[Verdict]:
         - **uniform keys:** the same ring without hot keys, which shows the ring's own imbalance.""",
         show_table(columns, rows),
     ]
-    write_page(options, "How evenly copies spread the load", blocks, verdicts)
+    write_page(options, "How evenly copies spread the load", blocks)
     return verdicts
 
 

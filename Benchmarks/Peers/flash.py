@@ -256,7 +256,7 @@ def main() -> None:
         text, found = PLAYS[name](options)
         blocks += text
         verdicts += found
-    write_page(options, "Flash", blocks, verdicts)
+    write_page(options, "How does flash compare with memcached's extstore?", blocks)
     conclude("flash", options, {}, verdicts)
 
 

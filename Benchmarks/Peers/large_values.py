@@ -12,6 +12,7 @@ from pathlib import Path
 sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
 from common.costs import Costs, run_load
 from common.page import show_table, write_page
+from common.plot import write_plot
 from common.report import add_markdown_option, arguments, in_turn, progress
 from common.servers import Server
 from common.targets import at_most, conclude
@@ -124,7 +125,9 @@ def main() -> None:
         another core. The ratios are Kiln's CPU time for a request over memcached's; a forwarded request counts both
         the entry node and the owner. Figures are medians of {options.pairs} rounds of {options.seconds:g} s, in which
         the servers take turns. The mixed sizes are spread evenly on a logarithmic scale from 1 kB to 1 MB."""
-    write_page(options, "Large values", [method, text], verdicts)
+    ratios = {name: {way: one[way] for way in ("local", "forwarded")} for name, one in figures.items()}
+    plot = write_plot(options, "CPU time per request, memcached = 1 (less is better)", ratios, reference=1)
+    write_page(options, "What do forwarding and large values cost?", [method, plot, text])
     conclude("large_values", options, figures, verdicts)
 
 

@@ -19,8 +19,9 @@ from typing import Any
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
 from common.page import show_table, write_page
-from common.report import add_markdown_option, arguments, finish, progress, verdict
+from common.report import add_markdown_option, arguments, progress
 from common.servers import Server
+from common.targets import at_least, conclude, holds
 
 MEMORY_MIB = 64
 FILL_MEMORY_MIB = 256
@@ -170,31 +171,32 @@ def main() -> None:
     options = parser.parse_args()
     misses = [compare(name, WORKLOADS[name], options) for name in options.workloads]
     miss_table = show_table(
-        [f"misses at -m {MEMORY_MIB}", "Kiln", "memcached", "CPU, Kiln / memcached", ""],
-        [[r["name"], f"{r['ours']:.1%}", f"{r['peer']:.1%}", f"{r['cpu']:.2f}", verdict(r["passed"])] for r in misses],
+        [f"misses at -m {MEMORY_MIB}", "Kiln", "memcached", "CPU, Kiln / memcached"],
+        [[r["name"], f"{r['ours']:.1%}", f"{r['peer']:.1%}", f"{r['cpu']:.2f}"] for r in misses],
     )
     fills: list[dict[str, Any]] = []
     for size in options.sizes:
         ours, peer = (fill(program, size, options.threads) for program in (options.ours, options.peer))
-        fills.append({"name": f"{size:,} bytes", "ours": ours, "peer": peer, "passed": ours >= FILL_TARGET})
+        fills.append({"name": f"{size:,} bytes", "ours": ours, "peer": peer})
     print()
     fill_table = show_table(
-        [f"share of -m {FILL_MEMORY_MIB} filled", "Kiln", "memcached", ""],
-        [[r["name"], f"{r['ours']:.0%}", f"{r['peer']:.0%}", verdict(r["passed"])] for r in fills],
+        [f"share of -m {FILL_MEMORY_MIB} filled", "Kiln", "memcached"],
+        [[r["name"], f"{r['ours']:.0%}", f"{r['peer']:.0%}"] for r in fills],
     )
     blocks = [
         f"""`kiln bench` replays each generated workload against new servers with `-t {options.threads}`, and stores
-        each key that it misses. The first quarter is a warm-up, and is not counted. The target is at most
-        {MISS_TOLERANCE * 100:g} percentage point more misses than memcached.""",
+        each key that it misses. The first quarter is a warm-up, and is not counted.""",
         miss_table,
         LEGEND,
         f"""The next table shows how much of the limit holds items, after more values of one size were written than
-        fit. An item counts as its key, its value and {ITEM_OVERHEAD_BYTES} bytes. The target is at least
-        {FILL_TARGET:.0%}.""",
+        fit. An item counts as its key, its value and {ITEM_OVERHEAD_BYTES} bytes.""",
         fill_table,
     ]
-    write_page(options, "Misses at equal memory", blocks)
-    finish("miss_ratio", options, misses + fills, all(r["passed"] for r in misses + fills))
+    write_page(options, "Does the same memory give more hits than in memcached?", blocks)
+    limit = f"at most {MISS_TOLERANCE * 100:g} point more misses than memcached"
+    verdicts = [holds(f"{r['name']}: {limit}", r["passed"]) for r in misses]
+    verdicts += [at_least(f"{r['name']}: share filled", r["ours"], FILL_TARGET) for r in fills]
+    conclude("miss_ratio", options, misses + fills, verdicts)
 
 
 if __name__ == "__main__":

@@ -317,7 +317,7 @@ def main():
     for name, value, limit, unit in rows:
         print(f"{verdict(value <= limit):7}{name}: {value:.3g} {unit} (at most {limit:g})")
     if options.markdown:
-        options.markdown.write_text(f"# Reads from a near node's shared memory\n\n{text}\n{about}")
+        options.markdown.write_text(f"# How fast is a read from shared memory?\n\n{text}\n{about}")
     finish("near", options, {"speeds": found, "ages": old}, all(value <= limit for _, value, limit, _ in rows))
 
 

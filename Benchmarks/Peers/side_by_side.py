@@ -109,11 +109,12 @@ def markdown(options, results) -> str:
             cells.append(ratio(found[name]["srv_us/req"], base[name]["srv_us/req"]))
             lines.append(f"| {name} | {label} | {' | '.join(cells)} |")
     lines += ["", f"| memory with {options.keys:,} items | resident MiB | growth MiB | "
-              "bytes per item | memcached = 1 |", "|---|---:|---:|---:|---:|"]
+              "bytes per item | growth, memcached = 1 | resident, memcached = 1 |", "|---|---:|---:|---:|---:|---:|"]
     for label, (_, (empty, full)) in results.items():
         grown, base_grown = full - empty, base_memory[1] - base_memory[0]
         lines.append(f"| {label} | {full / 1024:,.1f} | {grown / 1024:,.1f} | "
-                     f"{grown * 1024 / options.keys:,.0f} | {ratio(grown, base_grown)} |")
+                     f"{grown * 1024 / options.keys:,.0f} | {ratio(grown, base_grown)} | "
+                     f"{ratio(full, base_memory[1])} |")
     return "\n".join(lines) + "\n"
 
 
@@ -145,7 +146,7 @@ def main():
              " loop, and whose latencies are only roughly comparable.\n")
     print(f"{text}\n{about}")
     if options.markdown:
-        options.markdown.write_text(f"# One node compared with memcached and Redis\n\n{text}\n{about}")
+        options.markdown.write_text(f"# How does one node compare with memcached and Redis?\n\n{text}\n{about}")
     finish("side_by_side", options, {
         "servers": [{"server": label, "cases": found, "empty_kib": memory[0],
                      "loaded_kib": memory[1], "rounds": rounds[label]}

@@ -104,7 +104,7 @@ def main() -> None:
         ({options.generators}, with {CONNECTIONS} connections in all), so no more threads contend at once than the
         machine has cores."""
     targets = verdicts(cases)
-    write_page(options, "Threads and one hot key", [method, table], targets)
+    write_page(options, "Threads and one hot key", [method, table])
     conclude("threads", options, [vars(case) for case in cases], targets)
 
 

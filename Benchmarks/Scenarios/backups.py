@@ -214,7 +214,7 @@ def main() -> None:
         servers, with 32 clients; latency is for one client. Medians of {options.rounds} runs in turn.""",
         show_table(["threads", "CPU time per write, µs", "latency, µs"], costs),
     ]
-    write_page(options, "Backups next to Valkey's replicas", blocks, verdicts)
+    write_page(options, "How do backups compare with Valkey's replicas?", blocks)
     conclude("backups", options, {"losses": losses, "costs": costs}, verdicts)
 
 

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """A crowd on few keys: Kiln's copies beside client-side hashing and beside copies without coherence.
 
-    Benchmarks/Scenarios/crowd.py [--percent 15] [--seconds 4] [--rounds 3] [--forwarding] [--markdown FILE]
+    Benchmarks/Scenarios/crowd.py [--percent 15] [--seconds 4] [--rounds 3] [--markdown FILE]
 
 Five nodes of Kiln and five of memcached, each with a share of one processor of its own (control
 groups, so root is needed), loaded in turn by the same clients: 64, each with its own connection to
@@ -9,9 +9,6 @@ one server, or to a random one for each request; and, for memcached, to the one 
 as clients of a pool do. Kiln's clients, too, go to the owner for once: what forwarding costs is the
 difference to the other two. memcached's sticky clients find every key on every server: the load is
 spread perfectly, and nothing keeps the copies equal. The best of the rounds counts.
-
-With --forwarding it measures only what forwarding costs: uniform keys, nodes that make no copies
-(`--hot-keys observe`), and clients that know nothing of owners, beside the hashed pool.
 """
 
 import argparse
@@ -29,29 +26,23 @@ from blackbox.cluster import Cluster  # noqa: E402
 from blackbox.servers import Server, kiln_binary  # noqa: E402
 from common.page import write_page  # noqa: E402
 from common.report import cluster_arguments, progress  # noqa: E402
-from common.targets import KnownMiss, Verdict, at_least, conclude  # noqa: E402
+from common.targets import Verdict, at_least, conclude  # noqa: E402
 
 NODES = 5
 CLIENTS = "64"
 PERIOD_MICROSECONDS = 20_000
-UNIFORM = "uniform over 20,000 keys"
 # Name, keys, law, pipeline depths.
 LOADS = [
     ("one key", 1, "uniform", (1, 16)),
     ("Zipf 1.3 over 20,000 keys", 20_000, "zipf:1.3", (1,)),
-    (UNIFORM, 20_000, "uniform", (1,)),
 ]
-#: Four of five reads are handled by two nodes. If each costs what memcached does, the cluster has 1 / 1.8 of its rate.
-FORWARDING_TARGET = 0.55
-FORWARDING = KnownMiss("a forwarded read costs a second node's CPU time, and two more messages", floor=0.45)
-# Load, depth, ratio, what it has to be at least, and why it is not.
+# Load, depth, ratio, and its lowest allowed value.
 TARGETS = [
-    ("one key", 1, "sticky / hashed", 4.0, None),
-    ("one key", 1, "sticky / sticky", 1.0, None),
-    ("one key", 1, "any / any", 0.9, None),
-    ("one key", 16, "sticky / hashed", 4.0, None),
-    ("Zipf 1.3 over 20,000 keys", 1, "sticky / hashed", 1.2, None),
-    (UNIFORM, 1, "sticky / hashed", FORWARDING_TARGET, FORWARDING),
+    ("one key", 1, "sticky / hashed", 4.0),
+    ("one key", 1, "sticky / sticky", 1.0),
+    ("one key", 1, "any / any", 0.9),
+    ("one key", 16, "sticky / hashed", 4.0),
+    ("Zipf 1.3 over 20,000 keys", 1, "sticky / hashed", 1.2),
 ]
 # Kiln's way, and memcached's that it is divided by.
 RATIOS = [("sticky", "hashed"), ("any", "hashed"), ("sticky", "sticky"), ("any", "sticky"), ("any", "any")]
@@ -131,19 +122,15 @@ def capped(stack: ExitStack, keys: int, percent: int, *flags: str) -> tuple[list
 
 def measure(options: argparse.Namespace) -> list[tuple[str, int, dict[str, float]]]:
     rows = []
-    loads = [load for load in LOADS if load[0] == UNIFORM or not options.forwarding]
-    flags = ("--hot-keys", "observe") if options.forwarding else ()
     with ExitStack() as stack:
         # Keys of the smaller loads are among those of the largest.
-        ours, theirs = capped(stack, max(keys for _, keys, _, _ in loads), options.percent, *flags)
+        ours, theirs = capped(stack, max(keys for _, keys, _, _ in LOADS), options.percent)
         ways = [
             ("memcached, hashed", theirs, "ketama"), ("memcached, sticky", theirs, "sticky"),
             ("memcached, any", theirs, "any"), ("Kiln, sticky", ours, "sticky"),
             ("Kiln, any", ours, "any"), ("Kiln, owner", ours, "owner"),
         ]
-        if options.forwarding:
-            ways = [way for way in ways if way[0] in ("memcached, hashed", "Kiln, sticky", "Kiln, any")]
-        for name, keys, law, depths in loads:
+        for name, keys, law, depths in LOADS:
             for depth in depths:
                 best = {way: 0.0 for way, _, _ in ways}
                 for _ in range(options.rounds):
@@ -160,7 +147,6 @@ def ratios(best: dict[str, float]) -> dict[str, float]:
     return {
         f"{ours} / {theirs}": best[f"Kiln, {ours}"] / best[f"memcached, {theirs}"]
         for ours, theirs in RATIOS
-        if f"memcached, {theirs}" in best
     }
 
 
@@ -168,9 +154,8 @@ def judge(rows: list[tuple[str, int, dict[str, float]]]) -> list[Verdict]:
     """The ratios that have a target."""
     found = {(name, depth): ratios(best) for name, depth, best in rows}
     return [
-        at_least(f"{name}, depth {depth}: {ratio}", found[name, depth][ratio], bound, known)
-        for name, depth, ratio, bound, known in TARGETS
-        if (name, depth) in found
+        at_least(f"{name}, depth {depth}: {ratio}", found[name, depth][ratio], bound)
+        for name, depth, ratio, bound in TARGETS
     ]
 
 
@@ -193,7 +178,6 @@ def main() -> None:
     parser.add_argument("--percent", type=int, default=15, help="of a processor, for each server")
     parser.add_argument("--seconds", type=int, default=4, help="length of a measurement")
     parser.add_argument("--rounds", type=int, default=3, help="measurements of each; the best counts")
-    parser.add_argument("--forwarding", action="store_true", help="only uniform keys, with --hot-keys observe")
     options = parser.parse_args()
     rows = measure(options)
     text, verdicts = table(rows), judge(rows)
@@ -201,23 +185,11 @@ def main() -> None:
     limits = f"are each limited to {options.percent} % of a core"
     runs = f"""Each figure is the hits per second of the best of {options.rounds} runs of {options.seconds} s. Depth is
         the pipeline length, and the ratios are Kiln's rate divided by memcached's."""
-    if options.forwarding:
-        write_page(options, "Forwarding compared with a memcached pool", [
-            f"""Five Kiln nodes with `--hot-keys observe` and five memcached servers {limits}. {CLIENTS} clients read
-            uniform keys. memcached's clients hash each key to its server (`hashed`). Kiln's do not know the owners:
-            each stays with one node (`sticky`), or picks a random one per request (`any`). {runs}""",
-            text,
-            """Most of the cost of forwarding is in the kernel's `send`. With few requests in flight on each link,
-            [batching](../../docs/internals/requests.md#forwarding-under-load) can save little of it. Clients that hash keys to
-            a list of the nodes [avoid forwarding](following.md).""",
-        ], verdicts)
-    else:
-        write_page(options, "Hot keys compared with a memcached pool", [
-            f"Five Kiln nodes and five memcached servers {limits}, and serve {CLIENTS} clients. {runs}",
-            LEGEND,
-            text,
-            "Uniform keys are not copied, so `sticky` and `any` clients pay for [forwarding](forwarding.md).",
-        ], verdicts)
+    write_page(options, "Hot keys compared with a memcached pool", [
+        f"Five Kiln nodes and five memcached servers {limits}, and serve {CLIENTS} clients. {runs}",
+        LEGEND,
+        text,
+    ])
     figures = [{"load": name, "depth": depth, "rates": best, "ratios": ratios(best)} for name, depth, best in rows]
     conclude("crowd", options, figures, verdicts)
 

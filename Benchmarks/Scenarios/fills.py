@@ -267,7 +267,7 @@ def main() -> None:
         figures[name] = found.figures
         verdicts += found.verdicts
     print("\n\n".join(map(formatted, lines)))
-    write_page(options, "Fill leases", [*lines, "## Targets" if verdicts else ""], verdicts)
+    write_page(options, "Fill leases", lines)
     conclude("fills", options, figures, verdicts)
 
 

@@ -205,7 +205,7 @@ def main() -> None:
         f"""Time to delete {options.flushed:,} of {options.keys:,} keys, over {options.rounds} runs. After each
         `kiln flush`, every deleted key is read through every node, and none may be found.""",
         "\n".join(lines),
-    ], verdicts)
+    ])
     conclude("flush", options, {"one node": alone, "three nodes": together, "redis": redis}, verdicts)
 
 

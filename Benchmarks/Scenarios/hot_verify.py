@@ -210,7 +210,7 @@ def main() -> None:
         [can also wait for the takeover](../../docs/reference/soft-answers.md#late-answers).
         - `anywhere`: faults also hit the clients' own nodes. The cluster has the default settings.""",
         text,
-    ], verdicts)
+    ])
     conclude("hot_verify", options, {name: asdict(part) for name, part in parts.items()}, verdicts)
 
 

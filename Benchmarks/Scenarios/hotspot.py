@@ -119,7 +119,7 @@ def main() -> None:
         """The load is balanced once the busiest server answers at most 1.15 times the mean from its own memory, in
         three consecutive windows of 100 ms.""",
         text,
-    ], verdicts)
+    ])
     conclude("hotspot", options, results, verdicts)
 
 

@@ -278,7 +278,7 @@ def main() -> None:
         head, _, rest = text.partition("\n- ")
         blocks += [head, rest and f"- {rest}"]
         verdicts += found
-    write_page(options, "Large nodes", ["Every node has one thread.", *blocks], verdicts)
+    write_page(options, "Large nodes", ["Every node has one thread.", *blocks])
     conclude("large_node", options, {}, verdicts)
 
 

@@ -277,7 +277,7 @@ def main() -> None:
         resource has to detect a late writer. RedLock has no fencing token for that.
         - Redis expires keys by the wall clock, which an operator or NTP can change. Kiln's leader uses a monotonic clock.
         - RedLock's servers do not talk to each other, so a partition between them does not apply.""" if has_redlock else "",
-    ], verdicts)
+    ])
     figures = [{"trouble": name, "system": system, **found._asdict()} for name, system, found in rows]
     conclude("late_holder", options, figures, verdicts)
 

@@ -288,7 +288,7 @@ def main() -> None:
         print("\n\n".join(part), end="\n\n", flush=True)
         blocks += part
         verdicts += found
-    write_page(options, "Moving from memcached", blocks, verdicts)
+    write_page(options, "Moving from memcached", blocks)
     conclude("migrate", options, {}, verdicts)
 
 

@@ -151,7 +151,7 @@ def main() -> None:
             at_most(f"p99 at {rate:,} reads a second, over the former release's", both["ours"]["p99_us"] / both["former"]["p99_us"], 1)
             for rate, both in loaded.items()]
     blocks.append(f"In another cluster, 30 clients write at full speed to two nodes while a third joins and leaves. {line}")
-    write_page(options, "The cost of moving items", blocks, verdicts)
+    write_page(options, "How long does it take to move items?", blocks)
     conclude("moving", options, {"small": small, "large": large, "loaded": loaded, "written": written}, verdicts)
 
 

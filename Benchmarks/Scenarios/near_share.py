@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 """Runs both parts of `kiln bench near`, and writes their tables as one result."""
 
+import re
 import subprocess
 import sys
 from pathlib import Path
@@ -10,6 +11,11 @@ from common.page import write_page
 from common.report import cluster_arguments, finish
 
 RUNS = (("--keys", "1000000", "--zipf", "0.99", "--machines", "5"), ("--writes",))
+
+
+def without_targets(output: str) -> str:
+    """Keeps the figure of each verdict, as in `ok  473 ms with a stopped holder (at most 600 ms)`."""
+    return re.sub(r"(?m)^(?:ok|MISSED) +(.*?)(?: \([^()]*\))?$", r"\1", output)
 
 
 def main() -> None:
@@ -24,7 +30,7 @@ def main() -> None:
     text = "\n".join(parts)
     print(text)
     method = "Nodes and clients share the machine. [bench.md](../../docs/reference/bench.md#near-nodes) has the method."
-    write_page(options, "Local reads and the cost to writes with near nodes", [method, *parts])
+    write_page(options, "How many reads stay local, and what do writes pay?", [method, *map(without_targets, parts)])
     finish("near_share", options, {}, is_met)
 
 

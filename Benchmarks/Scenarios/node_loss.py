@@ -371,7 +371,7 @@ def main() -> None:
     )
     verdicts = [verdict for role, kills in killed.items() for verdict in judge(role, kills)]
     print(text)
-    write_page(options, "When a node is killed", [
+    write_page(options, "How long does a crash affect clients?", [
         """Each `kill -9` is in a new cluster of five nodes with data directories and a cluster key. `follower` is a
         voter, and `owner` is a node without a vote. A client on each survivor writes and reads its own keys, while
         `kiln bench verify` checks for stale values. The `owner` runs have another 8,000 operations a second.""",
@@ -380,7 +380,7 @@ def main() -> None:
         text,
         f"""Until the takeover, writes to lost keys [waited or were refused](../../docs/using/outages.md).
         Refusals: {told or 'none'}.""",
-    ], verdicts)
+    ])
     found = {role: [figures(kill) for kill in kills] for role, kills in killed.items()}
     conclude("node_loss", options, found, verdicts)
 

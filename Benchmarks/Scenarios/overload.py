@@ -25,7 +25,7 @@ sys.path[:0] = [str(ROOT / "Benchmarks"), str(ROOT / "Tests/Support")]
 from blackbox.cluster import Cluster  # noqa: E402
 from blackbox.faults import await_balance  # noqa: E402
 from common.report import cluster_arguments  # noqa: E402
-from common.targets import Verdict, at_least, at_most, conclude, markdown  # noqa: E402
+from common.targets import Verdict, at_least, at_most, conclude  # noqa: E402
 from crowd import CLIENTS, Cap, bench  # noqa: E402
 
 KEYS = "20000"
@@ -106,7 +106,7 @@ def main() -> None:
             "# Twice as many requests as three nodes can serve\n\nMade by `Benchmarks/Scenarios/overload.py` on"
             f" {time.strftime('%d %B %Y')}: {options.percent} % of a processor for each node, reads of {int(KEYS):,}"
             f" keys, {options.seconds} s each. In time is what is answered within {options.limit:g} ms of being sent,"
-            f" and as much more as the load generator was late itself.\n\n{text}{markdown(verdicts)}"
+            f" and as much more as the load generator was late itself.\n\n{text}"
         )
     conclude("overload", options, {"peak": peak, "overload": overload, "noticed": noticed}, verdicts)
 

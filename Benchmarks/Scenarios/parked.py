@@ -97,7 +97,7 @@ def main() -> None:
         f"""Requests that had to wait between the old and the new owner, while a fourth node joins and leaves. Each of
         the {options.rounds} runs has a new cluster and {options.rate:,} requests a second, of which 30 % are writes.""",
         "\n".join(lines),
-    ], verdicts)
+    ])
     conclude("parked", options, rows, verdicts)
 
 

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""A Kiln cluster compared with a memcached pool of the same size, for each way of connecting.
+"""Hot keys on a Kiln cluster and on a memcached pool of the same size, for each way of connecting.
 
     Benchmarks/Scenarios/pool.py [--nodes 3] [--percent 10] [--seconds 3] [--rounds 3] [--markdown FILE]
 
@@ -22,13 +22,14 @@ from crowd import CLIENTS, Cap, bench, preload  # noqa: E402
 from blackbox.cluster import Cluster  # noqa: E402
 from blackbox.faults import await_balance  # noqa: E402
 from blackbox.servers import Server  # noqa: E402
+from common.plot import write_plot  # noqa: E402
 from common.report import cluster_arguments, progress  # noqa: E402
 from common.targets import conclude  # noqa: E402
 from common.teaching import teach  # noqa: E402
 
 KEYS = 20_000
 #: The number of keys and their distribution, by column title.
-LOADS = {"uniform keys": (KEYS, "uniform"), "Zipf 1.3": (KEYS, "zipf:1.3"), "one hot key": (1, "uniform")}
+LOADS = {"Zipf 1.3": (KEYS, "zipf:1.3"), "one hot key": (1, "uniform")}
 HASHING = "pymemcache"
 BASELINE = "memcached, server list"
 #: Misses are cheaper than hits, so a run with more of them than this would overstate the rate.
@@ -104,13 +105,16 @@ def table(rates: Rates) -> str:
 
 
 def page(options: argparse.Namespace, rates: Rates) -> str:
-    """Formats the result with its method."""
+    """Formats the result with its method, and writes its plot."""
+    by_load = {load: {name: rates[name][load] for name in rates} for load in LOADS}
     return f"""\
-# A Kiln cluster compared with a memcached pool
+# How many reads of a hot key can a cluster serve?
 
 Hits per second of {options.nodes} servers, and in parentheses the ratio to the memcached pool.
 
 {table(rates)}
+
+{write_plot(options, "Hits per second (more is better)", by_load, digits=0)}
 
 - **Server list:** the client hashes each key to a server, as Django's does. The cluster has learnt that before the
   runs, so that server owns the key.
@@ -120,6 +124,9 @@ Hits per second of {options.nodes} servers, and in parentheses the ratio to the 
 All servers run on one machine, each with one thread and limited to {options.percent} % of a CPU.
 {CLIENTS} clients of `kiln bench` read {KEYS:,} keys with 100-byte values, without pipelining.
 Each figure is the median of {options.rounds} runs of {options.seconds} s.
+
+The caps show whether a hot key overloads one server while others are idle. They also magnify a node's fixed CPU cost,
+so [throughput](throughput.md) is measured without them.
 """
 
 

@@ -148,7 +148,7 @@ def main() -> None:
         f"""Time from the start of the new process, with {options.keys:,} items of {VALUE_BYTES} bytes in a memory file
         (`-e`). Each figure is the slowest of {options.rounds} runs.""",
         "\n".join(lines),
-    ], verdicts)
+    ])
     conclude("survival", options, results, verdicts)
 
 

@@ -156,7 +156,7 @@ def main() -> None:
         {options.seconds} s. Half of all requests go to {WARM} keys of one arc, and {options.writes} % are writes, so
         copies do not help. Loads are means over ten seconds.""",
         *text.split("\n\n"),
-    ], verdicts)
+    ])
     conclude("warm_arc", options, {"busiest_over_mean": rows, "hand_offs": moves}, verdicts)
 
 

@@ -167,13 +167,13 @@ def main() -> None:
         for way in options.ways
         if (chosen := [played for played in rounds if played.way == way])
     ]
-    tables = "\n\n".join(report.tables for report in reports)
-    print(tables)
+    print("\n\n".join(report.tables for report in reports))
     missed = {title: found for report in reports for title, found in report.missed.items()}
     for title, found in missed.items():
         print(f"\nMISSED: {title}", *found[:SHOWN_VIOLATIONS], sep="\n  ")
     if options.markdown:
-        options.markdown.write_text(result_page(tables, options.outage, options.recovery))
+        tables = "\n\n".join(report.results for report in reports)
+        options.markdown.write_text(result_page(tables, options.outage, options.recovery, options.backups != "none"))
     results = {
         "rows": [asdict(row) for report in reports for row in report.rows],
         "violations": {report.named(title): found for report in reports for title, found in report.violations.items()},

@@ -46,12 +46,18 @@ class Report:
         return {self.named(title): found for title, found in missed.items()}
 
     @property
-    def tables(self) -> str:
+    def results(self) -> str:
+        """The totals, for the recorded page."""
         title = WAYS[self.way].title
         parts = [f"## {title[0].upper()}{title[1:]}", table(self.rows), given_up_table(self.rows)]
-        parts.append(round_table(self.rounds))
         if any(row.application == "django" for row in self.rows):
             parts.append(loss_table(self.rounds))
+        return "\n\n".join(parts)
+
+    @property
+    def tables(self) -> str:
+        """The totals, each round and the targets, for the terminal."""
+        parts = [self.results, round_table(self.rounds)]
         if self.violations:
             parts.append(rule_table(self.violations))
         if self.way == Way.name:

@@ -167,9 +167,9 @@ def aligned(lines: list[list[str]], text_columns: int) -> str:
     )
 
 
-def result_page(tables: str, outage_seconds: float, recovery_seconds: float) -> str:
+def result_page(tables: str, outage_seconds: float, recovery_seconds: float, has_backups: bool) -> str:
     return f"""\
-# Applications during restarts and outages
+# What do applications see during {"outages, with backups" if has_backups else "restarts and outages"}?
 
 {tables}
 

@@ -6,7 +6,6 @@ import textwrap
 from collections.abc import Iterable, Sequence
 
 from .report import table
-from .targets import Verdict, markdown
 
 PAGE_COLUMNS = 120
 
@@ -19,9 +18,9 @@ def show_table(columns: Sequence[str], rows: Sequence[Sequence[object]]) -> str:
 
 
 def formatted(block: str) -> str:
-    """Wraps a paragraph, or each item of a list. Headings, tables and code keep their lines."""
+    """Wraps a paragraph, or each item of a list. Headings, images, tables and code keep their lines."""
     block = block.strip()
-    if block.startswith(("#", "|", "```")):
+    if block.startswith(("#", "![", "|", "```")):
         return block
     items, indent = (re.split(r"\n *(?=- )", block), "  ") if block.startswith("- ") else ([block], "")
     wrapper = textwrap.TextWrapper(
@@ -30,10 +29,8 @@ def formatted(block: str) -> str:
     return "\n".join(wrapper.fill(" ".join(item.split())) for item in items)
 
 
-def write_page(
-    options: argparse.Namespace, title: str, blocks: Iterable[str], verdicts: Sequence[Verdict] = ()
-) -> None:
-    """Writes the title, the blocks that are not empty, and the targets to `--markdown`, if that is set."""
+def write_page(options: argparse.Namespace, title: str, blocks: Iterable[str]) -> None:
+    """Writes the title and the blocks that are not empty to `--markdown`, if that is set."""
     if options.markdown:
         text = "\n\n".join([f"# {title}", *(formatted(block) for block in blocks if block)])
-        options.markdown.write_text(f"{text}\n{markdown(verdicts)}", encoding="utf-8")
+        options.markdown.write_text(f"{text}\n", encoding="utf-8")

@@ -78,17 +78,6 @@ def shown(value) -> str:
     return f"{value:,.3f}".rstrip("0").rstrip(".")
 
 
-def markdown(verdicts) -> str:
-    """The targets as a table with an empty line before it, for files in Results; nothing where there are none."""
-    if not verdicts:
-        return ""
-    lines = ["", "| target | wanted | measured | |", "|---|---:|---:|---|"]
-    for one in verdicts:
-        told = f"{one.word}: {one.known}" if one.known else one.word
-        lines.append(f"| {one.figure} | {one.target} | {shown(one.value)} | {told} |")
-    return "\n".join(lines) + "\n"
-
-
 def conclude(name, options, figures, verdicts):
     """Prints the targets, then the JSON line, and exits 0, or 1 where a target is missed."""
     if verdicts:

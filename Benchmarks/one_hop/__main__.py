@@ -8,7 +8,7 @@ from dataclasses import replace
 
 from applications.__main__ import count, positive, some_of, stop_on_first_signal
 from common.report import cluster_arguments, progress
-from common.targets import Verdict, conclude, holds, markdown
+from common.targets import Verdict, conclude, holds, shown
 
 from .clients import KEPT_ITEMS, LIBRARIES, TRAFFIC_KEYS
 from .plays import PLAYS, Job
@@ -42,13 +42,17 @@ def run(job: Job) -> list[Verdict]:
 
 
 def page(options: argparse.Namespace, verdicts: list[Verdict]) -> str:
+    rows = "".join(f"| {one.figure} | {shown(one.value)} |\n" for one in verdicts)
     return f"""\
 # Clusters that follow real clients
 
 Each client has its default settings. It stores {KEPT_ITEMS:,} items, and then reads {options.rate} of {TRAFFIC_KEYS:,}
 other keys a second and sets those that miss. Times count from its first request.
 [The plays](../README.md#real-clients-in-one-hop) are described with the benchmarks.
-{markdown(verdicts)}"""
+
+| figure | measured |
+|---|---:|
+{rows}"""
 
 
 def main() -> None:

@@ -60,16 +60,17 @@ def test_a_failed_or_mislabelled_run_keeps_the_previous_result(tmp_path, program
     assert (tmp_path / "sample.md").read_text() == "previous"
 
 
-def test_a_script_writes_its_title_method_tables_and_targets(tmp_path):
+def test_a_script_writes_its_title_method_tables_and_plot_but_no_targets(tmp_path):
     program = f"""
 import sys
 sys.path.insert(0, {str(RECORD.parent)!r})
 from common.page import show_table, write_page
+from common.plot import write_plot
 from common.report import arguments_without_servers
 from common.targets import at_most, conclude
 options, verdicts = arguments_without_servers("").parse_args(), [at_most("ratio", 2.0, 1.7)]
 blocks = ["word\\n    " * 30, "", "- one\\n    item\\n    - another", show_table(["load", "us"], [["get", 7]])]
-write_page(options, "Title", blocks, verdicts)
+write_page(options, "Title", [*blocks, write_plot(options, "Cost", {{"get": {{"Kiln": 7}}}})])
 conclude("sample", options, {{}}, verdicts)
 """
     assert record(tmp_path, program).returncode == 1
@@ -79,5 +80,6 @@ conclude("sample", options, {{}}, verdicts)
         " ".join(["word"] * 24) + "\n" + " ".join(["word"] * 6),
         "- one item\n- another",
         "| load | us |\n|---|---:|\n| get | 7 |",
-        "| target | wanted | measured | |\n|---|---:|---:|---|\n| ratio | <= 1.7 | 2 | MISSED |\n",
+        "![Cost](sample.svg)\n",
     ]
+    assert (tmp_path / "sample.svg").read_text().startswith("<svg")

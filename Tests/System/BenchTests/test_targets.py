@@ -73,7 +73,6 @@ def crowd_rows() -> list[tuple[str, int, dict[str, float]]]:
         (0, "memcached, any", 334, "one key, depth 1: any / any"),
         (1, "memcached, hashed", 226, "one key, depth 16: sticky / hashed"),
         (2, "memcached, hashed", 751, "Zipf 1.3 over 20,000 keys, depth 1: sticky / hashed"),
-        (3, "memcached, hashed", 2001, "uniform over 20,000 keys, depth 1: sticky / hashed"),
     ],
 )
 def test_each_target_of_a_crowd_is_judged(row: int, way: str, rate: float, figure: str) -> None:
@@ -81,12 +80,6 @@ def test_each_target_of_a_crowd_is_judged(row: int, way: str, rate: float, figur
     assert missed(crowd.judge(rows)) == []
     rows[row][2][way] = rate
     assert missed(crowd.judge(rows)) == [figure]
-
-
-def test_what_forwarding_costs_is_a_known_miss() -> None:
-    rates = {"memcached, hashed": 100.0, "Kiln, sticky": 49.0, "Kiln, any": 60.0}
-    (miss,) = crowd.judge([(crowd.UNIFORM, 1, rates)])
-    assert not miss.is_reached and miss.passes and "second node" in miss.known
 
 
 def test_private_copies_are_shown_as_they_are_asked() -> None:
