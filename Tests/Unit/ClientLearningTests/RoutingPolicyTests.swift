@@ -116,6 +116,23 @@ import Testing
         #expect(leader.see { [Self.balanced(Self.name($0 % 300), worker: $0 % 6)] } != .byKey)
     }
 
+    /// Java's hash modulo 31 happens to separate these two sets of keys.
+    @Test(arguments: [30, 1_000])
+    func aBulkLoadAtOneNodeAndWorkAtAnotherProveNothing(loaded: Int) {
+        var leader = Leader()
+        _ = leader.see(seconds: 2) { [Self.balanced("kept-\(1_000 + $0 % loaded)", worker: 0)] }
+        #expect(leader.see { [Self.balanced("key:verify:\($0 % 100)", worker: 1)] } == .unknown)
+    }
+
+    @Test(arguments: [2, 3, 6, 12], [30, 100])
+    func serialKeysOfOneConnectionEachProveNothing(workers: Int, keys: Int) {
+        let found = verdict { number in
+            let worker = number / keys % workers
+            return [Self.balanced("worker\(worker):\(number % keys)", worker: worker)]
+        }
+        #expect(found == .unknown)
+    }
+
     @Test func workersThatSpreadTheirOwnKeysHaveAServerList() {
         #expect(verdict { [Self.listed("w\($0 % 4):\($0 / 4 % 150)", worker: $0 % 4)] } == .byKey)
     }

@@ -113,6 +113,26 @@ struct Evidence {
         }
         return evidence.bits
     }
+
+    /// Returns the evidence that keys with similar names go to the same member.
+    ///
+    /// They do if each client asks one node for keys of its own. A weak hash can separate such
+    /// sets of keys by coincidence, so a rule has to beat this explanation as well as chance.
+    static func ofNames(_ group: LabeledKeys) -> Double {
+        let labels = group.keys.indices
+            .sorted { group.keys[$0].lexicographicallyPrecedes(group.keys[$1]) }
+            .map { group.labels[$0] }
+        var (evidence, pairs, same) = (Evidence(), 0.0, 0.0)
+        for (before, after) in zip(labels, labels.dropFirst()) {
+            let chance = group.shares[before]
+            let together = max(chance, (same + 0.5) / (pairs + 1))
+            evidence.multiply(
+                by: before == after ? together / chance : (1 - together) / (1 - chance))
+            pairs += 1
+            if before == after { same += 1 }
+        }
+        return evidence.bits
+    }
 }
 
 extension Double {

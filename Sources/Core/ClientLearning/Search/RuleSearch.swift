@@ -101,12 +101,15 @@ struct RuleSearch {
         // FNV puts keys that differ only in their last bytes next to each other on a ring. They
         // also share a node if they belong to one connection, so only one of them is evidence.
         let unrelated = group.withDifferentStems
+        func keys(for rule: ClientRule) -> LabeledKeys {
+            rule.reduction == .ring && Self.weak.contains(rule.hash.plain) ? unrelated : group
+        }
         let measured = (screened.map(\.rule) + ringRules).map { rule in
-            let used =
-                rule.reduction == .ring && Self.weak.contains(rule.hash.plain) ? unrelated : group
+            let used = keys(for: rule)
             return RuleCandidate(rule, bits: rule.evidence(rule.buckets(of: used.keys), used))
         }
         guard var best = measured.max(by: { $0.bits < $1.bits }) else { return [] }
+        if best.bits > 8 { best.bits -= max(0, Evidence.ofNames(keys(for: best.rule))) }
         if !best.rule.isRingLike { best.rule = withOtherServers(withFewestBuckets(best.rule)) }
         return [best]
     }
