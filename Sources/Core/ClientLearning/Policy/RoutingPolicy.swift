@@ -9,6 +9,8 @@ internal import Primitives
 struct RoutingPolicy: Sendable {
     /// The number of repeated keys below which they prove nothing.
     static let leastKeys = 12
+    /// The share of the keys that a rule must predict to make the repeated keys irrelevant.
+    private static let certainShare = 0.95
 
     let times: FollowTimes
     /// The latest finding, and the time since which it has held.
@@ -22,8 +24,9 @@ struct RoutingPolicy: Sendable {
     mutating func decide(
         _ keys: RepeatedKeys, predicted: Double, _ cluster: ClusterView, at now: Instant
     ) -> ClientRouting? {
-        let repeated = keys.repeated(at: now)
-        var found = Self.routing(repeated, predicted: predicted)
+        let isCertain = predicted >= Self.certainShare
+        let repeated = isCertain ? [] : keys.repeated(at: now)
+        var found = isCertain ? .byKey : Self.routing(repeated, predicted: predicted)
         // The homes protect the followed keys, so an application behind a balancer may join them.
         if found == .mixed, Self.routing(repeated.filter { !$0.isFollowed }) == .anyNode {
             found = .anyNode
@@ -42,7 +45,6 @@ struct RoutingPolicy: Sendable {
 
     private static func routing(_ keys: [RepeatedKeys.Slot], predicted: Double = 0) -> ClientRouting
     {
-        if predicted >= 0.95 { return .byKey }
         let steady = keys.filter(\.isSteady)
         // A few keys may be read from every server, as WordPress reads its flush number.
         guard keys.count - steady.count <= 3 + keys.count / 20 else {

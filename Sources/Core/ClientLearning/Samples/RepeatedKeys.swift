@@ -63,8 +63,10 @@ struct RepeatedKeys: Sendable {
 
     /// Returns the keys that have lately stayed or moved.
     func repeated(at now: Instant) -> [Slot] {
-        slots.compactMap(\.self).filter {
-            ($0.isSteady || $0.hasMoved) && now < $0.time.advanced(by: Self.memory)
+        let oldest = now.advanced(by: .zero - Self.memory)
+        return slots.compactMap { slot in
+            guard let slot, slot.isSteady || slot.hasMoved, slot.time > oldest else { return nil }
+            return slot
         }
     }
 }
