@@ -102,6 +102,14 @@ public struct RegionPart: ~Copyable {
         Int(near_part_of(near_mixed(hash.value, secret), UInt64(shape.parts)))
     }
 
+    /// Returns the offset of a key's bucket in its region.
+    public static func bucketOffset(of hash: KeyHash, in shape: RegionShape, secret: UInt64) -> Int
+    {
+        let bucket = near_bucket_of(near_mixed(hash.value, secret), UInt64(shape.buckets))
+        return RegionShape.firstPart + number(of: hash, in: shape, secret: secret) * shape.partBytes
+            + Int(bucket) * Int(NEAR_BUCKET_BYTES)
+    }
+
     // MARK: Adding and removing copies
 
     /// Makes a copy visible to readers, replacing any earlier copy of the key.

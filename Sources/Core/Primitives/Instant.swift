@@ -61,7 +61,5 @@ extension Instant {
 extension Duration {
     /// The duration in nanoseconds, rounded towards zero.
     @inlinable
-    public var wholeNanoseconds: Int64 {
-        components.seconds * 1_000_000_000 + components.attoseconds / 1_000_000_000
-    }
+    public var wholeNanoseconds: Int64 { Int64(attoseconds / 1_000_000_000) }
 }

@@ -218,12 +218,7 @@ extension ProtobufFields {
         _ number: Int, _ value: inout Code
     ) throws(ProtobufError) where Code.RawValue == UInt8 {
         if isWriting { return writer.varint(UInt64(value.rawValue), field: number) }
-        guard let field = claimField(number) else { return }
-        let found = try reader.varint(field)
-        guard let code = UInt8(exactly: found).flatMap({ Code(rawValue: $0) }) else {
-            throw .outOfRange(field: number, value: found, offset: reader.offset)
-        }
-        value = code
+        if let field = claimField(number) { value = try reader.code(field) }
     }
 
     /// Encodes or decodes a node ID.

@@ -73,6 +73,18 @@ public struct ProtobufReader: Sendable {
         return number
     }
 
+    /// Reads an `enum`, and throws for a case that this release does not know.
+    @inlinable
+    public mutating func code<Code: RawRepresentable<UInt8>>(
+        _ field: ProtobufField
+    ) throws(ProtobufError) -> Code {
+        let value = try varint(field)
+        guard let number = UInt8(exactly: value), let code = Code(rawValue: number) else {
+            throw .outOfRange(field: field.number, value: value, offset: offset)
+        }
+        return code
+    }
+
     /// Reads a `sint64`.
     public mutating func zigZag(_ field: ProtobufField) throws(ProtobufError) -> Int64 {
         ZigZag.decode(try varint(field))

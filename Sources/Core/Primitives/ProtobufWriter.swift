@@ -13,7 +13,7 @@ public struct ProtobufWriter: Sendable {
 
     /// Creates an empty message with room for `capacity` bytes.
     public init(capacity: Int = 0) {
-        bytes.reserveCapacity(capacity)
+        if capacity > 0 { bytes.reserveCapacity(capacity) }
     }
 
     /// Writes an unsigned number (`uint64`, `uint32`, `enum`) unless it is zero.
@@ -59,7 +59,8 @@ public struct ProtobufWriter: Sendable {
     }
 
     /// Writes a `bytes` field unless it is empty.
-    public mutating func bytes(_ value: some Collection<UInt8>, field: Int) {
+    @_specialize(where Bytes == [UInt8])
+    public mutating func bytes<Bytes: Collection<UInt8>>(_ value: Bytes, field: Int) {
         if !value.isEmpty { presentBytes(value, field: field) }
     }
 
@@ -86,15 +87,18 @@ public struct ProtobufWriter: Sendable {
 
     /// Writes a nested message, which may be empty; `body` writes its fields.
     ///
-    /// The body is written in place and its length is then inserted before it, so each byte is
-    /// copied once per level of nesting.
+    /// The body is written in place, and is moved only if its length needs more than one byte.
     public mutating func message(field: Int, _ body: (inout ProtobufWriter) -> Void) {
         key(field, .lengthDelimited)
+        bytes.append(0)
         let start = bytes.count
         body(&self)
+        guard bytes.count - start >= 0x80 else {
+            return bytes[start - 1] = UInt8(bytes.count - start)
+        }
         var length = ProtobufWriter()
         length.append(varint: UInt64(bytes.count - start))
-        bytes.insert(contentsOf: length.bytes, at: start)
+        bytes.replaceSubrange(start - 1..<start, with: length.bytes)
     }
 
     private mutating func key(_ number: Int, _ wireType: ProtobufWireType) {
@@ -113,8 +117,6 @@ public struct ProtobufWriter: Sendable {
     }
 
     private mutating func append(fixed64 value: UInt64) {
-        for shift in stride(from: UInt64(0), to: 64, by: 8) {
-            bytes.append(UInt8(truncatingIfNeeded: value &>> shift))
-        }
+        withUnsafeBytes(of: value.littleEndian) { bytes.append(contentsOf: $0) }
     }
 }

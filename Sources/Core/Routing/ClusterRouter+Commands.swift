@@ -24,7 +24,7 @@ extension ClusterRouter {
         _ command: borrowing PeerCommand, _ text: UnsafeRawBufferPointer, to member: Int,
         of connection: ConnectionNumber, behind reply: inout ReplyBuffer
     ) {
-        copies.near?.prepare(command, to: member, forwarder)
+        if command.failure.isOfChange { copies.near?.prepare(command, to: member, forwarder) }
         if reply.count > 0 {
             forwarder.replies.append(&reply, to: connection, host)
         } else if command.failure == .end, !command.isChosen,

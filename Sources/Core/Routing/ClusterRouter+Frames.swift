@@ -189,7 +189,7 @@ extension ClusterRouter {
         backups.notedRepeat = note.repeated.map { (frame, $0) }
         // Even a node that has given up its backups must not run a write twice.
         if note.repeated != nil { isCareful = true }
-        deferred.apply(note, of: node, in: frame, gate?.pointee, at: now)
+        deferred.apply(note, of: node, in: frame, gate, at: now)
     }
 
     /// Starts the reply to another node's request, before the event loop executes its commands.

@@ -28,7 +28,7 @@ extension NearFetches {
         for _ in 0..<1_500 { history.count(KeyHash(value: random.next())) }
         #expect(history.count(pear) == 1)
         let mistaken = (0..<1_000).count { _ in history.count(KeyHash(value: random.next())) > 0 }
-        #expect(mistaken < 125)
+        #expect(mistaken < 33)
         #expect(history.count(apple) == 0)
     }
 

@@ -323,6 +323,15 @@ import Testing
         }
         #expect(found == expected)
     }
+
+    @Test func valuesAreFoundInAnyOrder() {
+        let text = "VALUE a 0 1\r\n1\r\nVALUE b 0 1 7\r\n2\r\nEND\r\nVALUE c 0 1\r\n3\r\nEND\r\n"
+        Array(text.utf8).withUnsafeBytes { bytes in
+            var values = PeerReply(bytes).values
+            let found = "bxcaa".utf8.map { values.take([$0], isAsked: true)?.first ?? 45 }
+            #expect(String(decoding: found, as: UTF8.self) == "2-311")
+        }
+    }
 }
 
 extension ClusterRouter {

@@ -293,12 +293,12 @@ extension DeferredResult {
 extension DeferredCommands {
     /// Applies the note of a near node's request, and keeps the answer for the request's reply.
     mutating func apply(
-        _ note: NearNote, of holder: NodeID, in frame: PeerFrame, _ gate: ServeGate?,
+        _ note: NearNote, of holder: NodeID, in frame: PeerFrame, _ gate: UnsafePointer<ServeGate>?,
         at now: ClockReading
     ) {
         var answer = NearNote()
-        for fetch in note.fetches {
-            answer.grants.append(grant(fetch, to: holder, epoch: frame.epoch, gate, at: now))
+        answer.grants = note.fetches.map {
+            grant($0, to: holder, epoch: frame.epoch, gate, at: now)
         }
         // If the release is ignored, the write invalidates the copy like any other.
         if let release = note.release { _ = apply(release, of: holder) }
@@ -313,14 +313,14 @@ extension DeferredCommands {
     }
 
     private mutating func grant(
-        _ fetch: NearFetch, to holder: NodeID, epoch: UInt64, _ gate: ServeGate?,
+        _ fetch: NearFetch, to holder: NodeID, epoch: UInt64, _ gate: UnsafePointer<ServeGate>?,
         at now: ClockReading
     ) -> NearGrant {
         let hash = KeyHash(of: fetch.key.span.bytes)
         var grant = NearGrant(number: fetch.number, hash: hash)
         // Provide no copy if the holder's routing table is newer, because the key may have moved.
-        guard host.copiesHotKeys, let gate, epoch <= gate.table.epoch, !fetch.key.isEmpty,
-            case .serve(let notBefore) = gate.verdict(fetch.key.span.bytes, hash)
+        guard host.copiesHotKeys, let gate, epoch <= gate.pointee.table.epoch, !fetch.key.isEmpty,
+            case .serve(let notBefore) = ServeGate.verdict(gate, fetch.key.span.bytes, hash)
         else { return grant }
         if !fetch.isHot, fetch.key.withUnsafeBytes(host.forbidsCopies) {
             grant.refusal = .forbidden

@@ -28,6 +28,7 @@ struct NearKeeper {
 
     private let host: any RouterHost
     private let near: any NearHost
+    private let leases: LeaseCells?
     /// The slot of each member's read lease, by its index in the table; nil if it owns no keys.
     private(set) var cells: [Int32?] = []
     /// The hot keys whose values do not fit in a region, so that the shards keep their copies.
@@ -42,6 +43,7 @@ struct NearKeeper {
         guard let near = host.near else { return nil }
         self.host = host
         self.near = near
+        leases = host.leaseCells
     }
 
     /// Assigns a read lease to every member that may own keys.
@@ -69,7 +71,7 @@ struct NearKeeper {
         _ read: NearRead, isHot: Bool, _ forwarder: borrowing Forwarder,
         into reply: inout ReplyBuffer
     ) -> CommandResult? {
-        guard let leases = host.leaseCells, forwarder.links.number(at: read.member) != nil else {
+        guard let leases, forwarder.links.number(at: read.member) != nil else {
             return nil
         }
         let key = read.command.key
@@ -105,23 +107,22 @@ struct NearKeeper {
         guard let (link, cell) = directory(at: read.member, forwarder.links),
             !large.contains(hash)
         else { return }
-        let session = host.leaseCells?.openSession(cell, at: now)
-        let hasRoom = link.pointee.note?.fetches.count ?? 0 < NearNote.limit
         let hits = exchange(&self.hits, with: 0)
-        let fetch = near.useFetches { fetches -> NearFetch? in
+        let earlier = near.useFetches { fetches in
             fetches.noteHits(hits)
-            let earlier = fetches.noteMiss(hash)
-            guard earlier >= 1 || isKnown || isHot, read.bringsValue, hasRoom, let session else {
-                return nil
-            }
-            var fetch = NearFetch(session: session, key: Array(read.command.key))
-            // Most misses are followed by a write, which would only have to end the known miss.
-            fetch.keepsMiss = earlier >= 2 && read.acceptsMiss
-            fetch.isHot = isHot
-            return fetches.begin(
-                .init(fetch, cell: cell, region: read.region.number, since: now), hash)
+            return fetches.noteMiss(hash)
         }
-        guard let fetch else { return }
+        guard earlier >= 1 || isKnown || isHot, read.bringsValue,
+            link.pointee.note?.fetches.count ?? 0 < NearNote.limit,
+            let session = leases?.openSession(cell, at: now)
+        else { return }
+        var wanted = NearFetch(session: session, key: Array(read.command.key))
+        // Most misses are followed by a write, which would only have to end the known miss.
+        wanted.keepsMiss = earlier >= 2 && read.acceptsMiss
+        wanted.isHot = isHot
+        let pending = NearFetches.Pending(
+            wanted, cell: cell, region: read.region.number, since: now)
+        guard let fetch = near.useFetches({ $0.begin(pending, hash) }) else { return }
         var note = link.pointee.note.take() ?? NearNote()
         note.fetches.append(fetch)
         link.pointee.note = note
@@ -137,18 +138,20 @@ struct NearKeeper {
     mutating func store(
         _ grants: [NearGrant], from reply: PeerReply, asked: KeyHash?, of owner: NodeID
     ) {
-        let values = grants.contains { $0.kind == .value } ? reply.values : []
+        var values = reply.values
         for grant in grants {
-            let (fetch, isKept) = near.useFetches { fetches -> (NearFetch?, Bool) in
-                guard let pending = fetches.complete(grant) else { return (nil, false) }
-                let value = values.first {
-                    $0.key?.elementsEqual(pending.fetch.key) ?? (asked == grant.hash)
-                }?.value
-                return (pending.fetch, publish(grant, pending, value, &fetches))
+            var isHot = false
+            let isKept = near.useFetches { fetches in
+                guard let pending = fetches.complete(grant) else { return false }
+                isHot = pending.fetch.isHot
+                let value =
+                    grant.kind == .value
+                    ? values.take(pending.fetch.key, isAsked: asked == grant.hash) : nil
+                return publish(grant, pending, value, &fetches)
             }
             if grant.kind != .refused, !isKept {
                 releaseLater([grant.hash.value], of: owner)
-            } else if grant.refusal == .tooLarge, fetch?.isHot == true {
+            } else if grant.refusal == .tooLarge, isHot {
                 large = large.suffix(Self.largeLimit - 1) + [grant.hash]
             }
         }
@@ -202,11 +205,11 @@ struct NearKeeper {
     /// it, which needs no invalidation.
     func prepare(_ command: borrowing PeerCommand, to member: Int, _ forwarder: borrowing Forwarder)
     {
-        guard command.failure.isOfChange, !command.verb.mayReturnValue else { return }
+        guard !command.verb.mayReturnValue else { return }
         let hash = command.hash
         let owner = directory(at: member, forwarder.links)
         let now = forwarder.now
-        let session = owner.flatMap { host.leaseCells?.openSession($0.cell, at: now) }
+        let session = owner.flatMap { leases?.openSession($0.cell, at: now) }
         let release = near.useFetches { fetches -> NearRelease? in
             var wasHeld = fetches.noteWrite(hash)
             var reads = 0
@@ -244,7 +247,7 @@ struct NearKeeper {
         let now = forwarder.now
         let before = programReads
         let cells = cells
-        guard now >= nextTending, let leases = host.leaseCells, let table = forwarder.table else {
+        guard now >= nextTending, let leases, let table = forwarder.table else {
             return
         }
         nextTending = now + Self.tendInterval

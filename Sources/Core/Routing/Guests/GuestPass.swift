@@ -50,7 +50,7 @@ public struct GuestPass: Equatable, Sendable {
         var screened = note
         for (index, fetch) in note.fetches.enumerated() {
             if !allowsCopy(of: fetch.key) { screened.fetches[index].session = 0 }
-            screened.fetches[index].isHot = fetch.isHot && isHot(fetch.key)
+            if fetch.isHot, !isHot(fetch.key) { screened.fetches[index].isHot = false }
         }
         screened.release?.reads = min(note.release?.reads ?? 0, Self.readLimit)
         return screened

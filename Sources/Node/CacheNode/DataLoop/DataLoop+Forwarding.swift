@@ -67,6 +67,16 @@ extension DataLoop {
 
     // MARK: Executing
 
+    /// Prefetches the batch's buckets in shared memory, so that their cache misses overlap.
+    ///
+    /// It uses the first connection's region, because a machine rarely has more than one.
+    @inline(never)
+    func prefetchCopies() {
+        let first = windows[Int(batch.entries[0].window)].connection
+        guard let region = clients.region(of: first) else { return }
+        for position in 0..<batch.count { region.prefetch(batch.entries[position].hash) }
+    }
+
     /// Lets the router serve a routed command or key, and counts the outcome.
     @inline(never)
     mutating func dispatch(

@@ -1,4 +1,5 @@
 // Copies of other nodes' keys, in memory that local programs read directly.
+internal import CIntrinsics
 internal import Glibc
 internal import NearRegion
 internal import NodeMemory
@@ -71,6 +72,12 @@ final class SharedRegion: MirroredRegion, @unchecked Sendable {
 
     func withPart(of hash: KeyHash, _ body: (inout RegionPart) -> Void) {
         parts[RegionPart.number(of: hash, in: files.shape, secret: secret)].withWriter(body)
+    }
+
+    /// Starts loading a key's bucket into the CPU's cache.
+    func prefetch(_ hash: KeyHash) {
+        kiln_prefetch(
+            files.region + RegionPart.bucketOffset(of: hash, in: files.shape, secret: secret))
     }
 
     /// Calls `body` with the key and the value's length if the region has a copy.
