@@ -20,7 +20,8 @@ static inline void kiln_spin_pause(void) {
 #if defined(__x86_64__)
     __builtin_ia32_pause();
 #elif defined(__aarch64__)
-    __asm__ volatile("yield");
+    // `yield` takes under a nanosecond on Neoverse cores, which would end a spin far too early.
+    __asm__ volatile("isb");
 #endif
 }
 
