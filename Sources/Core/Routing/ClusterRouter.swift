@@ -56,6 +56,8 @@ public struct ClusterRouter: ~Copyable {
     ///
     /// It is held by pointer so that a key lookup does no reference counting on the routing table.
     @usableFromInline private(set) var gate: UnsafeMutablePointer<ServeGate>?
+    /// True if the table's placement replicates hot arcs.
+    private var countsArcs = false
     /// The time of the current event loop iteration.
     @usableFromInline var now = ClockReading(instant: Instant(nanoseconds: 0), unixSeconds: 0)
     /// The request that is currently being executed on behalf of another node, if any.
@@ -149,11 +151,15 @@ public struct ClusterRouter: ~Copyable {
     /// Emits a `reply` effect for each connection whose reply queue has changed.
     ///
     /// Returns false if no queue has changed.
+    @inlinable
     public mutating func flush() -> Bool {
         guard !replies.dirty.isEmpty else { return false }
-        forwarder.replies.flush(effects: &forwarder.effects)
+        flushDirty()
         return true
     }
+
+    @usableFromInline
+    mutating func flushDirty() { forwarder.replies.flush(effects: &forwarder.effects) }
 
     // MARK: Connections
 
@@ -269,7 +275,7 @@ public struct ClusterRouter: ~Copyable {
 
     /// Returns the index of a key's arc, or 0 if the load of arcs is not counted.
     public func arc(of key: RawSpan, _ hash: KeyHash) -> Int {
-        guard let gate, gate.pointee.table.placement.replicatesArcs else { return 0 }
+        guard countsArcs, let gate else { return 0 }
         return Int(ServeGate.route(gate, key, hash).arc)
     }
 
@@ -293,6 +299,7 @@ public struct ClusterRouter: ~Copyable {
         gate?.deinitialize(count: 1).deallocate()
         gate = .allocate(capacity: 1)
         gate?.initialize(to: next)
+        countsArcs = next.table.placement.replicatesArcs
         var effects: [LoopHandOffs.Effect] = []
         handOffs.install(own, in: host, host, at: host.now, effects: &effects)
         tell(effects)

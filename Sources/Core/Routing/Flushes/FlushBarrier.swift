@@ -86,7 +86,11 @@ extension ClusterRouter {
     public mutating func reviewFlushes(
         _ progress: PendingFlushes.Progress, prefixes: () -> [[UInt8]]
     ) {
-        guard !barrier.isIdle(progress) else { return }
+        if !barrier.isIdle(progress) { review(progress, prefixes) }
+    }
+
+    @inline(never)
+    private mutating func review(_ progress: PendingFlushes.Progress, _ prefixes: () -> [[UInt8]]) {
         barrier.review(progress, prefixes, at: now.instant)
         let isInFlight = barrier.isInFlight
         let done = progress.done

@@ -171,7 +171,9 @@ struct GatheredLine: ~Copyable {
     private func expectMerged(
         with ownHits: [UInt8], _ queue: UnsafeMutablePointer<ReplyQueue>
     ) -> Int {
-        let merge = HitMerge(order, ownHits: ownHits)
+        var keyBytes = 0
+        for member in texts.indices { keyBytes += texts[member].bytes.count }
+        let merge = HitMerge(order, ownHits: ownHits, keyBytes: keyBytes)
         for member in texts.indices where texts[member].keyCount > 0 {
             if queue.pointee.waitingCount == 0 { queue.pointee.keys.begin(texts[member].hash) }
             merge.ask(Int(texts[member].part), texts[member].keys)

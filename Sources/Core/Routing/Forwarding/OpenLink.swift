@@ -234,8 +234,9 @@ struct OpenLink: ~Copyable {
     /// Appends the header of a request's frame, followed by the pending note, if any.
     @inline(__always)
     mutating func encode(_ header: PeerFrame, into output: inout ByteWriter) {
-        guard note != nil, let note = note.take() else { return header.encode(into: &output) }
-        header.encode(note: note.protobuf, into: &output)
+        // Comparing with nil would copy the note.
+        if case nil = note { return header.encode(into: &output) }
+        header.encode(note: note.take()?.protobuf ?? [], into: &output)
     }
 
     // MARK: Several reads in one frame

@@ -104,10 +104,11 @@ final class HitMerge {
     var keptBytes: Int { kept.count }
 
     /// Prepares to merge hits in `order`; call ``ask(_:_:)`` to add each owner.
-    init(_ order: borrowing GatheredOrder, ownHits: [UInt8]) {
+    init(_ order: borrowing GatheredOrder, ownHits: [UInt8], keyBytes: Int = 0) {
         runs = Array(order.runs)
         kept = ownHits
         parts = Array(repeating: Part(), count: order.partCount)
+        keys.reserveCapacity(keyBytes + Self.padding)
     }
 
     /// Records the keys that were requested from one owner.

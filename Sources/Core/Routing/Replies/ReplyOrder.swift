@@ -33,7 +33,7 @@ public struct ReplyOrder: ~Copyable {
 
     var connections = ConnectionTable()
     /// The connections whose queues have changed since the last flush.
-    private(set) var dirty: [ConnectionNumber] = []
+    @usableFromInline private(set) var dirty: [ConnectionNumber] = []
     /// The connections on which a `noreply` or quiet command has failed.
     ///
     /// The caller must close them before it executes another command.

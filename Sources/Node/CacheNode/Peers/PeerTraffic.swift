@@ -98,6 +98,7 @@ struct PeerTraffic: ~Copyable {
     }
 
     /// Sends the replies that became ready in this iteration.
+    @inline(__always)
     private mutating func flushReplies(_ clients: inout LoopClients, _ router: inout ClusterRouter)
     {
         guard router.flush() else { return }

@@ -29,7 +29,7 @@ struct DuplicateWrites {
     /// The number of keys that are watched at once.
     static let slotCount = 512
     /// The number of writes inspected per second, each at the cost of a lookup and a hash.
-    static let rateLimit = 1_000
+    static let rateLimit = 256
     /// The duplicated rounds in a row that chance does not explain.
     static let streakLimit = 6
     /// The longest delay of a copy; a client sends them all in one call.
