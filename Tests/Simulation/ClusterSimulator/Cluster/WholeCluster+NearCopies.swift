@@ -53,6 +53,7 @@ extension WholeCluster {
         of frame: ClusterFrame, _ header: PeerFrame, _ loop: ClusterLoop
     ) throws(Finding) {
         guard !frame.note.isEmpty else { return }
+        if backups.isUsed { try fetchUnservedKeys(before: frame, header, loop) }
         do {
             let note = try NearNote(protobuf: frame.note)
             world.coverage.add(.nearFetches, UInt64(note.fetches.count))

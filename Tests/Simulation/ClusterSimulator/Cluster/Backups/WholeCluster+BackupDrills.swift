@@ -128,8 +128,16 @@ extension WholeCluster {
         try run(atMost: Self.drillPatience) { _ in write.hasWritten || write.isAnswered }
         let links = try blockLinks(of: entry) { $0.receiver == owner }
         try run(until: world.now + 50_000_000)
-        let absence = backups.random.chance(permille: 500) ? 200_000_000 : Self.lossTime
-        stop(owner, losingPower: false, forHowLong: absence)
+        var absence: Int64 = 0
+        if backups.random.chance(permille: 400) {
+            // The new process has the item, but not the receipt.
+            let bootID = nodes[owner].process?.bootID
+            try restartInPlace(owner)
+            try run(atMost: Self.outagePatience) { $0.nodes[owner].process?.bootID != bootID }
+        } else {
+            absence = backups.random.chance(permille: 500) ? 200_000_000 : Self.lossTime
+            stop(owner, losingPower: false, forHowLong: absence)
+        }
         for link in links { link.isBlocked = false }
         try run(until: world.now + absence)
         try run(atMost: 2 * Self.outagePatience) { _ in write.isAnswered }

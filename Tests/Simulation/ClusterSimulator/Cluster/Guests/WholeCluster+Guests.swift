@@ -2,6 +2,7 @@
 // stop, die, pause and lose links on top of all other faults.
 import Coherence
 import ControlPlane
+import DataPlane
 import Placement
 import Primitives
 import Routing
@@ -197,6 +198,40 @@ extension WholeCluster {
         throw Finding(
             "a read lease ends before its owner's serve lease",
             "m\(loop.address.machine) grants \(lease.grant)")
+    }
+
+    /// Sometimes asks a node for copies of the keys that it does not serve, as a faulty guest could.
+    ///
+    /// It may have their items as a backup node, but the owner would never invalidate such a copy.
+    func fetchUnservedKeys(before frame: ClusterFrame, _ header: PeerFrame, _ loop: ClusterLoop)
+        throws(Finding)
+    {
+        guard let pass = frame.link.guest?.pass, header.identifier % 8 == 0,
+            let session = try? NearNote(protobuf: frame.note).fetches.first?.session
+        else { return }
+        var note = NearNote()
+        for key in keys.indices {
+            if case .serve? = verdict(loop, key) { continue }
+            note.fetches.append(NearFetch(session: session, key: keys[key]))
+        }
+        var header = header
+        var reply = ReplyBuffer(capacity: 256)
+        header.noteCount = note.protobuf.count
+        let answer: NearNote
+        do {
+            try note.protobuf.withUnsafeBytes {
+                try loop.router.applyNote(header, $0, of: frame.node, with: pass)
+            }
+            loop.router.beginRequest(
+                header.identifier, of: frame.node, deadline: header.deadline, isUnordered: true,
+                into: &reply)
+            _ = loop.router.abandonRequest()
+            answer = try NearNote(
+                protobuf: Array(reply.bytes.unsafeBytes[PeerFrame.headerBytes...]))
+        } catch { throw Finding("messages survive their encoding", "\(note): \(error)") }
+        guard answer.grants.count(where: { $0.kind == .refused }) == note.fetches.count else {
+            throw Finding("only a key's owner grants copies", "m\(loop.address.machine): \(answer)")
+        }
     }
 
     private mutating func judgeCopies(ofGuest node: ClusterNode) throws(Finding) {

@@ -48,6 +48,13 @@ extension WholeCluster {
             _ = try carryOut(.set, key, at: debtor, loop: 0)
             _ = try carryOut(.gets, key, at: debtor, loop: 0)
         }
+        // The delete must also end the copy of a near node that the debtor knows nothing about.
+        let holder = nodes.first {
+            ![owner, debtor].contains($0.index) && $0.process?.memory.regions.isEmpty == false
+        }
+        if sparing == .secondTarget, let holder, let key = owed.first {
+            _ = try isCopied(key, to: holder.index)
+        }
         let links = try blockLinks(of: debtor) { $0.receiver == owner }
         var writes: [ClusterOperation] = []
         for key in owed { writes.append(try write(key, through: debtor, to: owner, sparing)) }
