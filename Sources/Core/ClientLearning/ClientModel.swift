@@ -29,6 +29,8 @@ struct ClientModel: Sendable {
     /// The numbers of keys that were new or had moved since the last fit and the last search.
     private var changes = (fit: 0, search: 0)
     private var searchedKeys = 0
+    /// True if the clients were known to have a server list at the last search.
+    private var wasByKey = false
     private var lastFit = Instant(nanoseconds: .min / 2)
     private var lastSearch = Instant(nanoseconds: .min / 2)
     private var eagerUntil: Instant?
@@ -97,7 +99,8 @@ struct ClientModel: Sendable {
         if isSearchDue(best, cluster, at: now) {
             (lastSearch, changes.search, searchedKeys) = (now, 0, keys.count)
             seesOneMember = LabeledKeys(recent).listed.count == 1
-            let found = HashFinder.function(explaining: recent, names: names)
+            wasByKey = cluster.routing == .byKey
+            let found = HashFinder.function(explaining: recent, names: names, isByKey: wasByKey)
             // A proposal that the search cannot confirm in any form was a coincidence or is
             // outdated.
             if found.rules.isEmpty { functions = [cluster.function] }
@@ -123,6 +126,7 @@ struct ClientModel: Sendable {
 
     private func isSearchDue(_ best: FunctionFit?, _ cluster: ClusterView, at now: Instant) -> Bool
     {
+        if best == nil, cluster.routing == .byKey, !wasByKey { return true }
         guard changes.search > 0 else { return false }
         if isFirstSearch, keys.count >= 2 * searchedKeys { return true }
         // A function that awaits its crossing may have been found from few keys.

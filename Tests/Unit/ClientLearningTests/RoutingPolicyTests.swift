@@ -19,6 +19,7 @@ import Testing
         private var observer = ClientObserver(FollowTimes(), seed: 1)
         private var random = SeededGenerator(seed: 1)
         private var time: Int64 = 0
+        var function = PositionFunction.xxh3
 
         /// Returns the stored verdict after some seconds of the requests for random numbers.
         mutating func see(seconds: Int = 60, _ requests: (Int) -> [Request]) -> ClientRouting {
@@ -33,6 +34,7 @@ import Testing
                 }
                 time += 1_000_000_000
                 let outcome = observer.step(samples, view, at: Instant(nanoseconds: time))
+                function = outcome.report.function
                 view.routing = outcome.routing ?? view.routing
             }
             return view.routing
@@ -131,6 +133,17 @@ import Testing
             return [Self.balanced("worker\(worker):\(number % keys)", worker: worker)]
         }
         #expect(found == .unknown)
+    }
+
+    /// This hash sends long runs of these keys to one node, as if each worker had its own.
+    @Test func aRuleThatKeepsSimilarKeysTogetherIsFoundOnceTheListIsKnown() {
+        var leader = Leader()
+        _ = leader.see(seconds: 45) { number in
+            let key = "user:\(1_000 + number % 150):bio"
+            let node = ClientHash.crc15.value(of: Array(key.utf8).span.bytes) % 2
+            return [Request(key: key, node: Int(node), connection: number / 150 % 4)]
+        }
+        #expect(leader.function.text == "crc15-mod-2")
     }
 
     @Test func workersThatSpreadTheirOwnKeysHaveAServerList() {

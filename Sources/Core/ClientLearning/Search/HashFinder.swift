@@ -21,6 +21,7 @@ public struct HashFinder {
 
     private let keys: [SampledKey]
     private let names: [NodeID: [String]]
+    private var isByKey = false
     private var rules: [ClientRule] = []
     /// The result for each prefix, and the number of keys that it is for.
     private var tried: [[UInt8]: (keys: Int, found: (RuleCandidate, accuracy: Double)?)] = [:]
@@ -30,11 +31,13 @@ public struct HashFinder {
     /// - Parameters:
     ///   - keys: Different keys, newest first.
     ///   - names: The ways in which clients may spell each member, the likeliest first.
+    ///   - isByKey: True if the clients are already known to have a server list.
     /// - Returns: The function.
     public static func function(
-        explaining keys: [SampledKey], names: [NodeID: [String]]
+        explaining keys: [SampledKey], names: [NodeID: [String]], isByKey: Bool = false
     ) -> PositionFunction {
         var learner = HashFinder(keys: Array(keys.prefix(keyLimit)), names: names)
+        learner.isByKey = isByKey
         var fit = FunctionFit(.xxh3, learner.keys)
         while learner.rules.count < PositionFunction.ruleLimit, let rule = learner.next(after: fit)
         {
@@ -100,9 +103,9 @@ public struct HashFinder {
         var best: (RuleCandidate, accuracy: Double)?
         for skip in Set([0, stem.count] + Self.delimiterEnds(in: stem)).sorted() {
             let prefix = skip > prefix.count ? Array(stem.prefix(skip)) : prefix
-            guard
-                var found = RuleSearch(group: group, prefix: prefix, skip: skip, names: names).best
-            else { continue }
+            let search = RuleSearch(
+                group: group, prefix: prefix, skip: skip, names: names, isByKey: isByKey)
+            guard var found = search.best else { continue }
             // Some hashes fit keys of one length with any skip, so the plainer rule must win a tie.
             if !prefix.isEmpty { found.bits = 0.98 * found.bits - Self.prefixBits }
             guard found.bits >= max(Self.leastBits, 1.02 * (best?.0.bits ?? 0)) else { continue }

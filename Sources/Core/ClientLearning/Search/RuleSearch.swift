@@ -28,6 +28,8 @@ struct RuleSearch {
     let prefix: [UInt8]
     let skip: Int
     let names: [NodeID: [String]]
+    /// True if the clients are known to choose a node by key, so that only their rule is in doubt.
+    let isByKey: Bool
 
     /// The rule with the most evidence, however little that is.
     var best: RuleCandidate? {
@@ -109,7 +111,7 @@ struct RuleSearch {
             return RuleCandidate(rule, bits: rule.evidence(rule.buckets(of: used.keys), used))
         }
         guard var best = measured.max(by: { $0.bits < $1.bits }) else { return [] }
-        if best.bits > 8 { best.bits -= max(0, Evidence.ofNames(keys(for: best.rule))) }
+        if !isByKey, best.bits > 8 { best.bits -= max(0, Evidence.ofNames(keys(for: best.rule))) }
         if !best.rule.isRingLike { best.rule = withOtherServers(withFewestBuckets(best.rule)) }
         return [best]
     }
