@@ -56,8 +56,6 @@ public struct ClusterRouter: ~Copyable {
     ///
     /// It is held by pointer so that a key lookup does no reference counting on the routing table.
     @usableFromInline private(set) var gate: UnsafeMutablePointer<ServeGate>?
-    /// True if the table's placement replicates hot arcs.
-    private var countsArcs = false
     /// The time of the current event loop iteration.
     @usableFromInline var now = ClockReading(instant: Instant(nanoseconds: 0), unixSeconds: 0)
     /// The request that is currently being executed on behalf of another node, if any.
@@ -275,7 +273,7 @@ public struct ClusterRouter: ~Copyable {
 
     /// Returns the index of a key's arc, or 0 if the load of arcs is not counted.
     public func arc(of key: RawSpan, _ hash: KeyHash) -> Int {
-        guard countsArcs, let gate else { return 0 }
+        guard copies.replicatesArcs, let gate else { return 0 }
         return Int(ServeGate.route(gate, key, hash).arc)
     }
 
@@ -299,7 +297,7 @@ public struct ClusterRouter: ~Copyable {
         gate?.deinitialize(count: 1).deallocate()
         gate = .allocate(capacity: 1)
         gate?.initialize(to: next)
-        countsArcs = next.table.placement.replicatesArcs
+        copies.replicatesArcs = next.table.placement.replicatesArcs
         var effects: [LoopHandOffs.Effect] = []
         handOffs.install(own, in: host, host, at: host.now, effects: &effects)
         tell(effects)

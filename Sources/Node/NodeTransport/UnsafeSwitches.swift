@@ -131,3 +131,13 @@ package struct UnsafeSwitches: OptionSet, Sendable {
         return changed ?? topology
     }
 }
+
+/// True in a test build. It is inlined, so that a release build's requests look up no switch.
+@inlinable
+package var hasUnsafeSwitches: Bool {
+    #if KILN_TEST_SWITCHES
+        true
+    #else
+        false
+    #endif
+}

@@ -29,6 +29,8 @@ struct CopyKeeper: ~Copyable {
     var hotKeys: [(owner: NodeID, keys: [CoherenceMessage.HotKey])] = []
     /// Records, for each hot key, whether this node holds a copy and which nodes can be read from.
     private(set) var roles = CopyRoles()
+    /// True if hot arcs get replicas; asking the table for each sample would copy its placement.
+    var replicatesArcs = false
     /// The copies in shared memory, or nil if this is not a near node.
     private(set) var near: NearKeeper?
     /// Chooses among the nodes that may answer a read.

@@ -72,9 +72,13 @@ extension DataLoop {
     /// It uses the first connection's region, because a machine rarely has more than one.
     @inline(never)
     func prefetchCopies() {
-        let first = windows[Int(batch.entries[0].window)].connection
+        // Reads of hot keys must not even change the region's reference count, which loops share.
+        guard
+            let cold = (0..<batch.count).first(where: { !router.mayBeHot(batch.entries[$0].hash) })
+        else { return }
+        let first = windows[Int(batch.entries[cold].window)].connection
         guard let region = clients.region(of: first) else { return }
-        for position in 0..<batch.count { region.prefetch(batch.entries[position].hash) }
+        for position in cold..<batch.count { region.prefetch(batch.entries[position].hash) }
     }
 
     /// Lets the router serve a routed command or key, and counts the outcome.

@@ -120,7 +120,9 @@ extension DataLoop {
         let connection = windows[window].connection
         if batch.isFull || frame.noteCount > 0 { runBatch() }
         var frame = frame
-        if ignoresDeadlines { frame.deadline = .distantFuture }
+        if hasUnsafeSwitches, UnsafeSwitches.active.contains(.ignoresDeadlines) {
+            frame.deadline = Instant(nanoseconds: .max)
+        }
         let start = windows[window].parsed
         let text = PeerRequestEnd(start: UInt32(start), byteCount: UInt32(frame.textCount))
         if let refusal = router.refusal(of: frame) {

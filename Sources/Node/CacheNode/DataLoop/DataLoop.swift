@@ -81,7 +81,6 @@ struct DataLoop: ~Copyable {
     let hasFillRules: Bool
     /// True if the node keeps copies in shared memory.
     let sharesMemory: Bool
-    let ignoresDeadlines = UnsafeSwitches.active.contains(.ignoresDeadlines)
 
     var number: Int { clients.number }
 

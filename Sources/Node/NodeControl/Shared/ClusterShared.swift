@@ -110,8 +110,6 @@ package final class ClusterShared: Sendable {
     package let guests = GuestBook()
     /// Flushes that clients of this node have asked for.
     package let flushes = InFlightFlushes()
-    /// Saves each event loop iteration two calls into another module.
-    private let hasSwitches = !UnsafeSwitches.active.isEmpty
     /// Set if other nodes may hold copies of items invalidated by the latest flushes.
     package let hasFlushedCopies = Atomic<Bool>(false)
     /// The latest table sent to the event loops, used for status reports.
@@ -186,7 +184,7 @@ package final class ClusterShared: Sendable {
             settled: leaseParts.settled.load(ordering: .acquiring),
             delivered: leaseParts.delivered.load(ordering: .acquiring))
         lease.isReopening = leaseParts.isReopening.load(ordering: .acquiring)
-        return hasSwitches ? UnsafeSwitches.active.lease(lease) : lease
+        return hasUnsafeSwitches ? UnsafeSwitches.active.lease(lease) : lease
     }
 
     package func setLease(_ lease: ServeLease) {

@@ -200,7 +200,7 @@ extension WholeCluster {
             "m\(loop.address.machine) grants \(lease.grant)")
     }
 
-    /// Sometimes asks a node for copies of the keys that it does not serve, as a faulty guest could.
+    /// Sometimes asks a node for copies of keys that it does not serve, as a faulty guest could.
     ///
     /// It may have their items as a backup node, but the owner would never invalidate such a copy.
     func fetchUnservedKeys(before frame: ClusterFrame, _ header: PeerFrame, _ loop: ClusterLoop)
