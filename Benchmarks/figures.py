@@ -12,7 +12,7 @@ import subprocess
 import sys
 import time
 
-from record import REPOSITORY, BenchmarkFailed, add_options, choose_programs, record
+from record import REPOSITORY, BenchmarkFailed, add_options, choose_programs, output_of, record
 
 #: The command for each page of Benchmarks/Results. The options keep the whole run to about 20 minutes on two cores.
 PAGES = {
@@ -44,6 +44,9 @@ def main() -> int:
     start = time.monotonic()
     subprocess.run([REPOSITORY / "scripts/setup", "figures"], check=True)
     commit, memcached = choose_programs(parser, options)
+    version = output_of(memcached, "-V") if memcached else "a missing memcached"
+    if version not in (REPOSITORY / "README.md").read_text(encoding="utf-8"):
+        print(f"warning: the README does not compare with {version}; set MEMCACHED_BINARY", file=sys.stderr)
     # With this variable set, no script builds Kiln again.
     os.environ.setdefault("KILN_BINARY", str(REPOSITORY / ".build/release/kiln"))
     summary, worst = [], RECORDED

@@ -86,10 +86,11 @@ def main() -> None:
             progress(f"{name}: {one.ratio_text}")
     blocks = [
         show_table(["load", "Kiln", "twemproxy", "ratio", "keys that Kiln forwarded"], rows),
-        f"""One side is `kiln near` with three members, and the other is twemproxy ({version}) with three memcached.
-        The CPU time is that of all four processes. Clients connect over TCP without pipelining, and nothing is
-        encrypted. They use {KEYS:,} uniform keys with 100-byte values, in another order for each run, so that few
-        have a copy. The near node still fetches one for a key that it has seen before, and the figures include that.""",
+        f"""One side is `kiln near` with three members, and the other is twemproxy ({version}, default settings) with
+        three memcached. The CPU time is that of all four processes. Clients connect over TCP without pipelining, and
+        nothing is encrypted. They use {KEYS:,} uniform keys with 100-byte values, in another order for each run, so
+        that few have a copy. The near node still fetches one for a key that it has seen before, and the figures include
+        that.""",
         method(options.pairs, options.seconds),
     ]
     write_page(options, "Is a near node as fast as a proxy?", blocks)

@@ -86,7 +86,7 @@ def main() -> None:
         "## The fixed cost of a member",
         show_table(["node", "share of a CPU"], [[name, f"{percent:.2f} %"] for name, percent in fixed.items()]),
         f"""This is the time of all threads but the event loop during {FIXED_COST_SECONDS} s of the first load: gossip,
-        Raft, hot-key detection and learning. The loop's own housekeeping is left out. The ratios above include both.""",
+        Raft, hot-key detection and learning. The loop's own housekeeping is left out. The ratios include both.""",
     ]
     write_page(options, "Is a cluster as fast as a memcached pool?", blocks)
     verdicts = [
