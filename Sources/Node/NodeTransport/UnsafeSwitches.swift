@@ -132,7 +132,7 @@ package struct UnsafeSwitches: OptionSet, Sendable {
     }
 }
 
-/// True in a test build. It is inlined, so that a release build's requests look up no switch.
+/// True in a test build, and inlined so that a release build's requests look up no switch.
 @inlinable
 package var hasUnsafeSwitches: Bool {
     #if KILN_TEST_SWITCHES

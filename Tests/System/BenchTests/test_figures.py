@@ -35,6 +35,7 @@ def test_the_results_are_few_and_all_listed() -> None:
 def test_named_pages_are_recorded_even_after_one_fails(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
+    (tmp_path / "README.md").write_text("Kiln, with memcached 9.8.7 = 1")
     (tmp_path / "scripts").mkdir()
     (tmp_path / "scripts/setup").symlink_to("/bin/true")
     monkeypatch.setattr(figures, "REPOSITORY", tmp_path)
@@ -43,9 +44,11 @@ def test_named_pages_are_recorded_even_after_one_fails(
     words = ["--commit", "abc1234", "--directory", str(tmp_path), "bad", "absent", "good"]
     monkeypatch.setattr(sys, "argv", ["figures.py", *words])
     assert figures.main() == 2
-    assert [page.name for page in tmp_path.glob("*.md")] == ["good.md"]
+    assert {page.name for page in tmp_path.glob("*.md")} == {"README.md", "good.md"}
     assert "`abc1234`" in (tmp_path / "good.md").read_text()
-    assert re.search(r"bad .* FAILED.*\nabsent .* FAILED.*\ngood .* recorded\ntotal +0 min", capsys.readouterr().out)
+    output = capsys.readouterr()
+    assert "the README does not compare with" in output.err
+    assert re.search(r"bad .* FAILED.*\nabsent .* FAILED.*\ngood .* recorded\ntotal +0 min", output.out)
 
 
 def test_an_unknown_page_is_refused() -> None:
