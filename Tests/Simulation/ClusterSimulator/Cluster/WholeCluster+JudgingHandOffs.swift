@@ -95,7 +95,11 @@ extension WholeCluster {
             world.coverage.add(.itemsAbandoned)
             let bound = table.minVersion(of: word.span.bytes, hashes[key])
             // The target has confirmed every acknowledged write of a chosen key.
-            let isBackup = table.isChosen(word.span.bytes) && !ledger.isOutdated(key, item)
+            // But a flush that arrives with this table is applied only after this check.
+            let known = process.shards[key % Self.shardsPerNode].knownFlush
+            let awaitsFlush = known < process.news?.flushes.newest ?? 0
+            let isBackup =
+                table.isChosen(word.span.bytes) && (awaitsFlush || !ledger.isOutdated(key, item))
             guard item.version >= bound.value, !isBackup else { continue }
             throw Finding(
                 "an abandoned hand-off leaves nothing that counts",
