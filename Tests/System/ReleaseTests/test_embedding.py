@@ -14,7 +14,7 @@ CLIENT = "// ... any memcached client, on that address ...\n"
 def test_a_program_elsewhere_has_a_node_in_its_process(tmp_path: Path) -> None:
     version = tagged_copy(tmp_path / "kiln")
     manifest, program = re.findall(r"```swift\n(.*?)```", (REPOSITORY / "docs/reference/embedding.md").read_text(), re.DOTALL)
-    address = 'url: "https://example.com/kiln.git", from: "0.3.0"'
+    address = 'url: "https://example.com/kiln.git", from: "0.4.0"'
     assert address in manifest and CLIENT in program
     sources = tmp_path / "app/Sources/app"
     sources.mkdir(parents=True)
