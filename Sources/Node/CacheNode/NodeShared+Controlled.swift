@@ -51,7 +51,7 @@ extension NodeShared: ControlledNode {
 
     func holders(of hash: UInt64, isOwn: Bool) -> [NodeID] {
         isOwn
-            ? hotKeys.current.cluster.holders(of: hash).map(\.node)
+            ? hotKeys.read { $0.cluster.holders(of: hash).map(\.node) }
                 .filter { $0 != ClusterHeat.guests }
             : coherence?.holders(of: hash) ?? []
     }

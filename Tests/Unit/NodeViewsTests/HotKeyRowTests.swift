@@ -109,6 +109,6 @@ import Testing
         }
         _ = board.merge(at: Instant(nanoseconds: 250_000_000), nil, loops: 1)
         // Eight reads in 8 ns are left, brought to a window of 250 ms.
-        #expect(abs(board.current.latest.total.reads / 1e9 - 1) < 0.01)
+        #expect(abs(board.read(\.latest.total.reads) / 1e9 - 1) < 0.01)
     }
 }

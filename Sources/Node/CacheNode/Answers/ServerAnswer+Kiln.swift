@@ -166,7 +166,10 @@ extension ServerAnswer {
 
     /// Appends `STAT hotkeys:<rank>:<name> <value>` lines, for tools that only read statistics.
     mutating func appendHotKeys() {
-        let state = shared.hotKeys.current
+        shared.hotKeys.read { appendHotKeys($0) }
+    }
+
+    private mutating func appendHotKeys(_ state: HotKeyAggregator.State) {
         text.appendStatistic("hotkeys:mode", text: shared.hotKeys.mode.rawValue)
         text.appendStatistic("hotkeys:window_ms", state.latest.milliseconds)
         text.appendStatistic("hotkeys:listed", state.latest.keys.count)

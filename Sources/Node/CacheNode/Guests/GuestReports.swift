@@ -13,9 +13,10 @@ struct GuestReports {
 
     mutating func send(_ shared: NodeShared, at now: Instant, _ router: inout ClusterRouter) {
         guard let cluster = shared.cluster, cluster.guest != nil else { return }
-        var load = shared.hotKeys.current.account(
-            of: .init(number: 0), at: now, originSeconds: shared.clock.originSeconds
-        ).load
+        var load = shared.hotKeys.read {
+            $0.account(of: .init(number: 0), at: now, originSeconds: shared.clock.originSeconds)
+                .load
+        }
         shared.addNearRates(to: &load)
         load.addTotals(of: shared)
         var report = CoherenceMessage.Account(number: 0)

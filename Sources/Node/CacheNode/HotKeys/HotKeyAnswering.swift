@@ -65,8 +65,9 @@ struct HotKeyAnswering {
             account.fit()
             return account
         }
-        let state = shared.hotKeys.current
-        var account = state.account(of: inquiry, at: now, originSeconds: shared.clock.originSeconds)
+        var account = shared.hotKeys.read {
+            $0.account(of: inquiry, at: now, originSeconds: shared.clock.originSeconds)
+        }
         shared.addNearRates(to: &account.load)
         return account
     }

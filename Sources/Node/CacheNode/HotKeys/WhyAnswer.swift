@@ -10,7 +10,12 @@ internal import Primitives
 enum WhyAnswer {
     /// Returns the reply; call this only on an event loop, because it reads the key's shard.
     static func json(_ key: [UInt8], _ shared: NodeShared) -> JSONText {
-        let state = shared.hotKeys.current
+        shared.hotKeys.read { json(key, $0, shared) }
+    }
+
+    private static func json(_ key: [UInt8], _ state: HotKeyAggregator.State, _ shared: NodeShared)
+        -> JSONText
+    {
         let hash = KeyHash(of: key.span.bytes).value
         let settings = state.policy.settings
         let tracked = state.policy.state(of: hash)

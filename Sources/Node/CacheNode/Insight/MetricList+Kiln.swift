@@ -46,12 +46,12 @@ extension MetricList {
             totals, .loop(.keys), .loop(.turns), .loop(.protocolErrors), .loop(.idleKicks),
             .loop(.clientsGivenUp), .loop(.handshakes), .loop(.handshakeErrors),
             .loop(.authCommands), .loop(.authErrors), .loop(.blockedConnections))
-        let busy = shared.hotKeys.current.latest.loops
+        let busy = shared.hotKeys.read { Array($0.latest.loops.enumerated()) }
         guard !busy.isEmpty else { return }
         add(
             "kiln_loop_busy_ratio",
             "Fraction of a CPU that an event loop used in the last second.",
-            .gauge, busy.enumerated().map { ([("loop", "\($0.offset)")], $0.element) })
+            .gauge, busy.map { ([("loop", "\($0.offset)")], $0.element) })
     }
 
     private mutating func addMemory(_ totals: NodeTotals, gapBytes: Int) {
@@ -69,7 +69,10 @@ extension MetricList {
 
     private mutating func addHotKeys(_ shared: NodeShared) {
         guard shared.hotKeys.isOn else { return }
-        let state = shared.hotKeys.current
+        shared.hotKeys.read { addHotKeys($0) }
+    }
+
+    private mutating func addHotKeys(_ state: HotKeyAggregator.State) {
         gauge(
             "kiln_hot_keys", "Hot keys that this node owns and has copied to other nodes.",
             state.policy.hotKeys.count)

@@ -84,9 +84,9 @@ private struct Moment {
         far = Self.latencies([.owner, .holder], shared)
         readClocks(shared)
         guard shared.hotKeys.isOn else { return }
-        let sampled = shared.hotKeys.current
-        operations = sampled.latest.total.operations
-        clusterOperations = sampled.clusterOperations
+        (operations, clusterOperations) = shared.hotKeys.read {
+            ($0.latest.total.operations, $0.clusterOperations)
+        }
     }
 
     mutating func readClocks(_ shared: NodeShared) {

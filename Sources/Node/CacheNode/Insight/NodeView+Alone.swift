@@ -14,7 +14,7 @@ extension NodeView {
         switch verb {
         case "members": .json(members().description)
         case "ring": .json(ring().description)
-        case "events": .json(events().description)
+        case "events": .json(shared.hotKeys.read(events).description)
         default: .refused("this node is alone: start it with --join, --data-dir or the like")
         }
     }
@@ -29,9 +29,9 @@ extension NodeView {
     private func ring() -> JSONText { RingListing([RingListing.Share(of: shared.clientName)]).json }
 
     /// Returns the hot-key decisions, which are a standalone node's only events.
-    private func events() -> JSONText {
+    private func events(_ state: HotKeyAggregator.State) -> JSONText {
         let origin = shared.clock.originSeconds
-        let decisions = shared.hotKeys.current.decisions.latest(EventLog.limit).reversed()
+        let decisions = state.decisions.latest(EventLog.limit).reversed()
         var json = JSONText()
         json.add("schema_version", JSONText.schemaVersion)
         json.add(

@@ -313,8 +313,15 @@ package final class HotKeyAggregator: Sendable {
         questions.withLock { $0.open -= 1 }
     }
 
-    /// A copy-on-write snapshot of the current state.
-    package var current: State { state.withLock { $0 } }
+    /// Calls `body` with a copy-on-write snapshot of the state, without holding the lock.
+    ///
+    /// The snapshot lives until the lock is taken again. That orders the reads before the next
+    /// change in place for ThreadSanitizer too, which does not see reference counts.
+    package func read<Result>(_ body: (State) -> Result) -> Result {
+        let snapshot = state.withLock { $0 }
+        defer { state.withLock { _ in withExtendedLifetime(snapshot) {} } }
+        return body(snapshot)
+    }
 
     // MARK: Key names
 
