@@ -95,7 +95,7 @@ struct NearCommand: ParsableCommand {
             // This shows the usage of `kiln near`, in which the servers come first.
             throw ValidationError(message)
         }
-        let (arguments, asksForPort) = try Self.arguments(
+        let (arguments, defaults, asksForPort) = try Self.arguments(
             given, environment: ServeStart.variables())
         guard let path = arguments.last(where: { $0.hasPrefix("--unix-socket=") })?.dropFirst(14)
         else { throw ValidationError("a near node needs a Unix socket: give --unix-socket") }
@@ -109,7 +109,8 @@ struct NearCommand: ParsableCommand {
                         + "  kiln get KEY --server \(path)\n")
             }
         }
-        var start = ServeStart(command: command, arguments: arguments)
+        var start = ServeStart(command: command, arguments: given)
+        start.defaults = defaults
         // The socket's permissions do not protect a port, so there is none unless it is asked for.
         start.hasClientPort = asksForPort
         try start.run()
@@ -120,10 +121,11 @@ struct NearCommand: ParsableCommand {
 
     /// Returns the arguments for `kiln serve`, with near-node defaults for all unset options.
     ///
+    /// `defaults` includes those that a setting overrides, because a reload may remove it.
     /// `asksForPort` is true if a given setting calls for a TCP port for clients.
     static func arguments(
         _ given: [String], environment: [String: String]
-    ) throws -> (words: [String], asksForPort: Bool) {
+    ) throws -> (words: [String], defaults: [String], asksForPort: Bool) {
         let settings = try ServeStart.checked(
             ServeSettings(arguments: given, environment: environment))
         let join = settings.settings["join"]?.values.first.flatMap(NodeAddressList.init)
@@ -149,7 +151,7 @@ struct NearCommand: ParsableCommand {
         }
         let added = defaults.filter { settings.settings[$0.0] == nil }.map { "--\($0.0)=\($0.1)" }
         let asksForPort = ["port", "listen", "ports-file"].contains { settings.settings[$0] != nil }
-        return (settings.arguments + added, asksForPort)
+        return (settings.arguments + added, defaults.map { "--\($0.0)=\($0.1)" }, asksForPort)
     }
 
     private static var machineName: String {

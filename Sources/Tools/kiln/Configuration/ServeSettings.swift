@@ -39,11 +39,15 @@ struct ServeSettings {
     /// - Parameters:
     ///   - arguments: The arguments after `serve`, rewritten by ``ServeArguments``.
     ///   - environment: The process's environment variables.
-    init(arguments: [String], environment: [String: String]) {
+    ///   - defaults: Arguments that apply to the options that no layer sets.
+    init(arguments: [String], environment: [String: String], defaults: [String] = []) {
         readCommandLine(arguments)
         let file = Self.value(of: "config", in: arguments) ?? environment["KILN_CONFIG"]
         readEnvironment(environment)
         if let file, !file.isEmpty { read(ConfigurationFile(path: file)) }
+        let given = settings
+        readCommandLine(defaults)
+        settings.merge(given) { _, setting in setting }
     }
 
     /// Reads the settings from a configuration file alone, ignoring the command line and the

@@ -18,6 +18,8 @@ struct ServeStart {
     let environment: [String: String]
     /// False for a near node that serves clients only on its Unix socket.
     var hasClientPort = true
+    /// A near node's defaults, as arguments.
+    var defaults: [String] = []
 
     /// Prepares to start a node, and captures the process's environment variables.
     ///
@@ -53,8 +55,7 @@ struct ServeStart {
         var command = command
         var settings: ServeSettings?
         if ServeSettings.hasLayers(arguments: arguments, environment: environment) {
-            let read = try Self.checked(
-                ServeSettings(arguments: arguments, environment: environment))
+            let read = try Self.checked(readSettings())
             command = try ServeCommand.parse(read.arguments)
             settings = read
         }
@@ -68,7 +69,7 @@ struct ServeStart {
         // below.
         if (try? node.validate()) != nil { warnings += Self.warnings(for: node) }
         for warning in warnings { logger.warning("\(warning)") }
-        var inForce = settings ?? ServeSettings(arguments: arguments, environment: [:])
+        var inForce = settings ?? readSettings()
         let unused: Set<String> = hasClientPort ? [] : ["listen", "port"]
         RunningSettings.record(inForce.runningRows(without: unused, logFormat: format))
         let code = try CacheNodeMain.run(
@@ -78,10 +79,10 @@ struct ServeStart {
             }
         ) {
             guard let before = settings else {
-                logger.notice("nothing to reload: there is no configuration file")
+                logger.notice("reloading only credentials: there is no configuration file")
                 return nil
             }
-            let after = ServeSettings(arguments: arguments, environment: environment)
+            let after = readSettings()
             guard let (node, applied) = reload(from: before, to: after, logger) else { return nil }
             settings = after
             inForce.adopt(applied, from: after)
@@ -89,6 +90,10 @@ struct ServeStart {
             return node
         }
         if code != 0 { throw ExitCode(code) }
+    }
+
+    private func readSettings() -> ServeSettings {
+        ServeSettings(arguments: arguments, environment: environment, defaults: defaults)
     }
 
     /// Returns `settings` if they are valid; otherwise prints the problems and exits with code 78.
