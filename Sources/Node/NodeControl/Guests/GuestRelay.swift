@@ -30,6 +30,10 @@ final class GuestRelay {
     private var connections: [Connection] = []
     private var queue: [(request: ControlRequest, end: Instant)] = []
     private var nextOpening = Instant.distantPast
+    /// The address and the reason of the last failure to connect.
+    private var lastFailure: (text: String, time: Instant)?
+    /// The reason why a request could not be sent, until the log takes it.
+    var problem: String?
 
     init(
         _ access: GuestAccess, _ cluster: ClusterShared, _ events: GuestEvents,
@@ -85,7 +89,13 @@ final class GuestRelay {
             }
         }
         while let first = queue.first, now >= first.end {
-            complete(queue.removeFirst().request, .failed("no node can be reached"))
+            var reason = "no node can be reached"
+            // Links outlast a change of password or certificate, so nothing else shows the cause.
+            if let lastFailure, now < lastFailure.time + Self.sendTimeout {
+                reason += " (\(lastFailure.text))"
+                problem = lastFailure.text
+            }
+            complete(queue.removeFirst().request, .failed(reason))
         }
         for connection in connections
         where !queue.isEmpty && connection.state == .open && connection.request == nil {
@@ -98,7 +108,7 @@ final class GuestRelay {
             let connection = Connection(caller, to: dialer.address, guest: dialer)
             connections.append(connection)
             do throws(PeerFailure) { try connection.open(at: now) } catch {
-                close(connection, at: now)
+                fail(connection, error, at: now)
             }
             // Leave time for another node.
             connection.end = now + Self.sendTimeout / 2
@@ -114,7 +124,7 @@ final class GuestRelay {
             guard case .readable = try connection.handle(events, at: now, asOneOf: { [] }),
                 try connection.receive(Self.receiveBytes)
             else { return }
-        } catch { return close(connection, at: now) }
+        } catch { return fail(connection, error, at: now) }
         let bytes = UnsafeRawBufferPointer(
             start: connection.input.base, count: connection.input.count)
         guard let request = connection.request, bytes.count <= ControlThread.messageLimit else {
@@ -132,6 +142,13 @@ final class GuestRelay {
         connection.end = now + Self.answerTimeout + request.question.wait
         connection.output.append(line.span.bytes)
         do throws(PeerFailure) { try connection.transmit() } catch { close(connection, at: now) }
+    }
+
+    private func fail(_ connection: Connection, _ failure: PeerFailure, at now: Instant) {
+        if connection.state != .open {
+            lastFailure = ("\(connection.place.text): \(failure.reason)", now)
+        }
+        close(connection, at: now)
     }
 
     private func close(_ connection: Connection, at now: Instant) {

@@ -112,10 +112,13 @@ final class GuestThread {
             node.beginServing()
         }
         let lost = access.unreachable(for: Self.reportedSilence).map(\.text)
+        let relayProblem = relay.problem.take()
         if !lost.isEmpty {
             warn("cannot reach \(lost.joined(separator: ", "))")
         } else if !hasLease, !problem.isEmpty {
             warn("waiting for a cluster: \(problem)")
+        } else if let relayProblem {
+            warn("locks and flushes fail for lack of a new connection: \(relayProblem)")
         }
     }
 
