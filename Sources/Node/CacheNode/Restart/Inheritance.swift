@@ -4,6 +4,7 @@ internal import DataPlane
 internal import Glibc
 internal import Handover
 internal import Logging
+internal import NodeControl
 internal import NodeMemory
 internal import NodeTransport
 internal import Placement
@@ -113,8 +114,9 @@ struct Inheritance {
     mutating func resumeClients(_ shared: NodeShared) {
         let end = shared.clock.now.advanced(by: Self.loadingTimeout)
         ClusterRestart.awaitServing(shared)
+        let isMember = shared.cluster != nil && shared.cluster?.guest == nil
         // The other members do not wait while items are loaded, so that time does not count.
-        let isCrash = shared.cluster != nil && pause >= RestartStage.longestPause
+        let isCrash = isMember && pause >= RestartStage.longestPause
         while shared.shards.wereIndexesLost, shared.isLoading, shared.clock.now < end {
             usleep(5_000)
         }
