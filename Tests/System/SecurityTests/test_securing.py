@@ -138,6 +138,7 @@ def test_a_node_without_the_key_is_shut_out_by_a_reload(lines):
         owner, keyless = cluster.nodes
         owner.settings.write_text("".join(lines[:2]))
         restart(owner)
+        assert owner.statistics("security")["peer_tls_mode"] == "open"
         with keyless.connect() as connection:
             wait_until(lambda: connection.set(b"k", b"v") == b"STORED", keyless.log)
             wait_until(lambda: listed(owner) == {"no_peer_tls:n1"}, "the node is listed")

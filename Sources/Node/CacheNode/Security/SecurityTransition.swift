@@ -123,8 +123,10 @@ final class SecurityTransition: Sendable {
             isOn ? (isOptional ? SecurityMode.prefer : .require).rawValue : "off"
         }
         let peers = shared.cluster?.tls
+        let isOpen = shared.cluster?.keyring.admitsKeyless == true
+        let peerMode = isOpen ? "open" : mode(peers != nil, peers?.allowsPlain == true)
         let modes = [
-            "peer_tls_mode \(mode(peers != nil, peers?.allowsPlain == true))",
+            "peer_tls_mode \(peerMode)",
             "auth_mode \(mode(shared.accounts != nil, allowsAnonymous))",
             "tls_mode \(mode(shared.tls != nil, allowsPlaintext))",
         ]
