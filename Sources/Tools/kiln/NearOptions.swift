@@ -47,7 +47,9 @@ struct NearOptions: ParsableArguments {
     var clientCert: String?
 
     /// Makes a node a guest if `--servers` is given.
-    func apply(to node: inout NodeConfiguration, _ options: ClusterOptions) throws {
+    func apply(
+        to node: inout NodeConfiguration, _ options: ClusterOptions, _ survival: SurvivalOptions
+    ) throws {
         guard let servers else {
             let given = [
                 ("--account", account), ("--password-file", passwordFile), ("--ca-file", caFile),
@@ -61,6 +63,10 @@ struct NearOptions: ParsableArguments {
             ("--cluster-key-file", options.clusterKeyFile != nil),
             ("--peer-listen", options.peerListen != nil),
             ("--peer-tls-cert", options.peerCertificate != nil),
+            ("--backup", !survival.backups.isEmpty), ("--flash", survival.flash != nil),
+            ("--after-outage", survival.afterOutage != nil),
+            ("--outage-answers", options.outageAnswers != nil),
+            ("--follow", options.follow != nil), ("--client-hash", options.clientHash != nil),
         ]
         if let (option, _) = membersOnly.first(where: \.1) {
             throw ValidationError("\(option) is for members of a cluster: remove it, or --servers")

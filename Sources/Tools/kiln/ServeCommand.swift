@@ -40,7 +40,7 @@ struct ServeCommand: ParsableCommand {
         hotKeys.apply(to: &node)
         fills.apply(to: &node)
         node.cluster = try cluster.configuration
-        try near.apply(to: &node, cluster)
+        try near.apply(to: &node, cluster, survival)
         if let clients = network.partialReplies { node.cluster?.partialReplies = clients }
         node.cluster?.ignoresStoppedNodes = process.ignoreStoppedNodes
         try survival.apply(to: &node)

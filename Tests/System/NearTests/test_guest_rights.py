@@ -103,6 +103,18 @@ def test_a_client_certificate_is_presented_and_the_owners_restrictions_apply(tmp
             assert ask(guest, b"flush_all").startswith(b"CLIENT_ERROR")
 
 
+def test_the_status_warns_of_an_expiring_client_certificate(tmp_path):
+    with SecureCluster(tmp_path, 1, {}) as cluster:
+        files = cluster.authority.sign("web", days=1)
+        both = write_secret(tmp_path / "both.pem", "".join(file.read_text() for file in files))
+        with cluster.guest("root", "--client-cert", both, "--node-name", "web"):
+
+            def status():
+                return str(cluster.nodes[0].verb("status"))
+
+            wait_until(lambda: "A certificate of web expires in 23 hours" in status(), status, PATIENCE_SECONDS)
+
+
 def test_range_placement_hides_the_table_from_an_account_with_a_prefix(tmp_path):
     accounts = {**ACCOUNTS, "seer": "read,write,near,stats prefix=shop:"}
     with SecureCluster(tmp_path, 1, accounts, "--placement", "range") as cluster:

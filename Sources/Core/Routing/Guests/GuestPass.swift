@@ -105,6 +105,7 @@ extension CoherenceMessage.Load {
         reads.copies = count(near?.copies)
         var health = NodeHealth()
         health.unreachable = self.health?.unreachable ?? []
+        health.certificateExpiry = self.health?.certificateExpiry.map { count($0) }
         health.outcomes.requests = count(self.health?.outcomes.requests)
         health.outcomes.ownerless = count(self.health?.outcomes.ownerless)
         health.outcomes.refused = count(self.health?.outcomes.refused)

@@ -74,9 +74,10 @@ extension NodeShared {
         health.changeDuplicates { $0.endSecond() }
     }
 
-    /// The earliest expiry of the certificates for clients and for peers, in seconds since 1970.
+    /// The earliest expiry of this node's own certificates, in seconds since 1970.
     var certificateExpiry: Int? {
-        [tls?.context(nil), cluster?.tls?.identity.listener].compactMap { $0?.expiry }.min()
+        let listeners = [tls?.context(nil), cluster?.tls?.identity.listener].map { $0?.expiry }
+        return (listeners + [cluster?.guest?.certificateExpiry]).compactMap { $0 }.min()
     }
 }
 

@@ -2,6 +2,7 @@
 package import Placement
 package import Primitives
 package import Synchronization
+internal import TLS
 
 /// A guest's identity, its credentials, and the state of its links.
 package final class GuestAccess: Sendable {
@@ -44,6 +45,9 @@ package final class GuestAccess: Sendable {
         let next = try GuestCredentials(settings)
         credentials.withLock { $0 = next }
     }
+
+    /// The expiry of `--client-cert`, in seconds since 1970.
+    package var certificateExpiry: Int? { credentials.withLock { $0.tls?.expiry } }
 
     /// Records that an owner has answered a renewal, and forgets those that have fallen silent.
     package func noteAnswer(of owner: NodeID) {
