@@ -9,6 +9,7 @@ from blackbox import flash
 from blackbox.cluster import Cluster, Node, run_kiln
 from blackbox.disks import can_stall, stalled_flash
 from blackbox.faults import add, await_balance
+from blackbox.restarting import restart
 from blackbox.waiting import wait_until
 from test_backups import backup, keys_of, protect
 
@@ -113,3 +114,26 @@ def test_a_value_that_was_read_once_is_sent_to_its_backup_node_only_once_more() 
         before = sum(flash.number(node, "extstore_objects_read") for node in cluster.nodes)
         flash.evict(cluster.nodes[0], cluster.nodes)
         assert sum(flash.number(node, "extstore_objects_read") for node in cluster.nodes) <= before + len(KEYS)
+
+
+def test_a_backup_node_that_restarts_with_another_file_gets_its_copies_again(tmp_path: Path) -> None:
+    def configure(number: int, size: str) -> str:
+        settings = tmp_path / f"{number}.conf"
+        settings.write_text(f"flash = {tmp_path}/flash-{number}:{size}\n")
+        return str(settings)
+
+    class Configured(Cluster):
+        def launch(self, number: int, flags: list[str]) -> Node:
+            return Node(*flags, "-m", str(flash.MEMORY), "--config", configure(number, "96m"))
+
+    with Configured([1, 1, 0], "--backup", "session:*") as cluster:
+        owner, keeper, entry = cluster.nodes
+        keys = keys_of(cluster, 0, KEYS)
+        flash.store(entry, keys)
+        flash.evict(entry, [owner, keeper])
+        assert protect(entry)["is_protected"]
+        configure(1, "128m")
+        restart(keeper)
+        wait_until(lambda: protect(entry)["is_protected"], lambda: backup(entry).stdout)
+        owner.kill()
+        assert flash.missing(entry, keys) == []

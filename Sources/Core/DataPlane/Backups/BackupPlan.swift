@@ -40,6 +40,11 @@ public final class BackupPlan: Sendable {
         isInDoubt = roles.contains { $0.state == .doubtful }
     }
 
+    /// Returns the boot ID of a member's process.
+    func bootID(of node: NodeID) -> UInt64? {
+        table.topology.members.first { $0.id == node }?.bootID
+    }
+
     /// Returns the backup nodes of a key that this node sends; nil for other keys.
     func place(ofOwn key: RawSpan, _ hash: KeyHash) -> BackupPlace? {
         guard outgoing != nil, let place = table.backup(of: key, hash),

@@ -11,6 +11,8 @@ struct BackupScan {
         case copy
         /// The items that have been read, which the backup node may have evicted.
         case refresh
+        /// All items, because a count after a restart has found that the backup node lacks some.
+        case repair
         /// All items, of which only the keys are sent.
         case count
     }

@@ -4,6 +4,8 @@
 //    receipts of the key's writes that the node has not confirmed.
 // 2. An item from before the backup's ID is sent with a version of that epoch, and keeps its CAS.
 // 3. A message that is refused or lost starts a new attempt, which resends what is unconfirmed.
+// 4. If the first count after a restart of either node finds items missing, all are sent once more.
+//    The backup node may have lost its flash file, or have more memory now.
 import Placement
 import Primitives
 import Storage
@@ -45,10 +47,13 @@ struct BackupSender {
     private var pausedUntil = Instant.distantPast
     /// True if the last message has ended at a value that is being read from flash.
     private(set) var awaitsFlash = false
+    /// True from a restart until rule 4 has been carried out.
+    private(set) var mayRepair: Bool
 
     /// Creates a stream that begins with the change at `position`.
-    init(to node: NodeID, from position: Int, copies: Bool) {
+    init(to node: NodeID, from position: Int, copies: Bool, mayRepair: Bool) {
         self.node = node
+        self.mayRepair = mayRepair
         confirmed = position
         unsent = position
         if copies { scan.begin(.copy) }
@@ -91,12 +96,24 @@ struct BackupSender {
             tally.add(refused: missing)
         }
         if first.scan != nil, scan.start == nil, sent.allSatisfy({ $0.scan == nil }) {
-            if scan.purpose == .count { tally.finish(at: now) }
-            scan.finish()
-            // Refreshes must not keep a count waiting forever.
-            if !tally.isDue(at: now) { scan.resumeRefresh() }
+            finishScan(at: now)
         }
         return true
+    }
+
+    private mutating func finishScan(at now: Instant) {
+        if scan.purpose == .count { tally.finish(at: now) }
+        if scan.purpose == .repair {
+            mayRepair = false
+            tally.expire()
+        }
+        scan.finish()
+        if mayRepair, let counts = tally.result {
+            mayRepair = counts.contains { $0.missing > 0 }
+            if mayRepair { scan.begin(.repair) }
+        }
+        // Refreshes must not keep a count waiting forever.
+        if !tally.isDue(at: now) { scan.resumeRefresh() }
     }
 
     // MARK: Building messages

@@ -158,13 +158,19 @@ public struct BackupSource {
         }) {
             lost = changes.latest
         }
+        let unrepaired = senders.filter(\.mayRepair).map(\.node)
+        senders = newer.nodes.map { [start = changes.start, previous = plan] node in
+            let copies = newer.incompleteNodes.contains(node)
+            // There is no previous plan if this node has restarted.
+            let hasRestarted = previous?.bootID(of: node) != newer.bootID(of: node)
+            return BackupSender(
+                to: node, from: start, copies: copies,
+                mayRepair: hasRestarted && !copies || unrepaired.contains(node))
+        }
         plan = newer.outgoing == nil ? nil : newer
         isInUse = plan != nil
         next = nil
         nextKeys = BackupList()
-        senders = newer.nodes.map { [start = changes.start] in
-            BackupSender(to: $0, from: start, copies: newer.incompleteNodes.contains($0))
-        }
         confirmChanges()
         return true
     }

@@ -22,6 +22,9 @@ public struct BackupTally {
 
     func isDue(at now: Instant) -> Bool { now >= due }
 
+    /// Makes the next count due at once.
+    mutating func expire() { due = .distantPast }
+
     /// Begins a count, or returns false if none is due.
     mutating func begin(prefixes: Int, buckets: Int, at now: Instant) -> Bool {
         guard isDue(at: now) else { return false }
