@@ -4,6 +4,11 @@ import MigrationRules
 
 /// The nodes that own Kiln's keys, and a count of the times that keys may have moved among them.
 struct KilnCluster {
+    /// The hash functions in the answer to `kiln ring`; older releases send neither.
+    private struct Functions: Decodable {
+        let function, crossing: String?
+    }
+
     /// The seconds between two requests for the member list, if the routing table has not changed.
     private static let memberSeconds = 2.0
 
@@ -16,6 +21,9 @@ struct KilnCluster {
     private(set) var absentItems: AbsentItems?
     /// A number that stays the same only as long as no key changes its owner.
     private(set) var moves = 0
+    /// The latest time at which a crossing may have given items a new CAS.
+    private(set) var crossingAt = -Double.infinity
+    private var functions: Functions?
     private var epoch: Int?
     /// True if a member that is down still owns keys.
     private var awaitsTakeover = false
@@ -71,13 +79,17 @@ struct KilnCluster {
         return address.under(seed.security)
     }
 
-    /// Updates ``moves`` and ``absentItems``, and throws if a node has joined or is gone.
+    /// Updates ``moves``, ``crossingAt`` and ``absentItems``; throws if a node joined or is gone.
     mutating func check(_ nodes: [Server]) throws(MigrationError) {
         guard !members.isEmpty else { return }
         let current = try Self.settledEpoch(of: nodes)
         let hasChanged = current == nil || current != epoch
         if hasChanged { moves += 1 }
         epoch = current
+        let before = functions
+        if hasChanged { functions = try nodes[0].askKiln("ring", for: Functions.self) }
+        let hasCrossed = before != nil && before?.function != functions?.function
+        if hasCrossed || functions?.crossing != nil { crossingAt = now() }
         guard hasChanged || now() - membersAskedAt >= Self.memberSeconds else { return }
         let live = try askMembers(of: nodes[0]).map(\.client).sorted()
         guard live == members else {

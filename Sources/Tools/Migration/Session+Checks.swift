@@ -47,6 +47,7 @@ extension Session {
         let onTarget = try target.measure()
         let hadAbsentItems = migration.cluster.absentItems?.since != nil
         try migration.cluster.check(migration.kiln.servers)
+        ledger.kilnMayHaveRestamped = migration.cluster.crossingAt >= schedule.checkedUpTo
         // The items may have come back instead of being discarded.
         if hadAbsentItems && migration.cluster.absentItems?.since == nil {
             schedule.repeatLastPass()

@@ -212,6 +212,8 @@ final class Session {
         }
         guard current.listings.isEmpty else {
             pass?.listings.removeAll(where: \.isFinished)
+            // The ledger must know of a crossing before it checks the listed items.
+            if pass?.listings.isEmpty == true && migration.cluster.hasMembers { checks.dueAt = 0 }
             return hasMore || pass?.listings.isEmpty == true
         }
         guard

@@ -129,6 +129,12 @@ extension Ledger {
             guard side == .memcached else { return entry.differsOnKiln }
             return entry.isOnMemcached && entry.listedFingerprint != entry.fingerprint
         }
+        let differsOnlyOnKiln =
+            entry.differsOnKiln && entry.isOnMemcached && !differs(on: .memcached)
+        if kilnMayHaveRestamped && differsOnlyOnKiln {
+            // A new CAS does not prove a write, so compare the values.
+            return enqueue(number, needsComparison: true)
+        }
         let isInvalid = differs(on: source) || !entry.isListed(on: source)
         let hasVanished = !entry.isListed(on: target)
         guard isInvalid || hasVanished || differs(on: target) else { return }

@@ -139,6 +139,8 @@ public struct Ledger: Sendable {
     public var targetMayBeNewer = true
     /// True once a client has used `incr`, `decr` or `touch` in Kiln, which no log reports.
     public var kilnHasUpdates = false
+    /// True if a crossing may have given unchanged items a new CAS since the last complete pass.
+    public var kilnMayHaveRestamped = false
     /// True while items may be copied.
     public internal(set) var isCopying: Bool
     /// True if an item that a client writes on the source is copied again.

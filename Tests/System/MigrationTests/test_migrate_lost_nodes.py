@@ -8,6 +8,7 @@ from blackbox.migration import Item, Migration, write_items
 from blackbox.pausing import pause, resume
 from blackbox.rollout import PoolClient
 from blackbox.waiting import wait_until
+from test_crossings import SWITCHES, await_following
 
 KEYS = [b"k%d" % n for n in range(300)]
 DELETED, KEPT = KEYS[:200], KEYS[200:]
@@ -80,3 +81,26 @@ def test_a_dump_lists_the_items_that_a_node_is_still_loading(tmp_path):
         assert len({line.split()[0] for line in lines if line.startswith(b"key=")}) == 30_000
     finally:
         keeper.server.stop()
+
+
+def test_a_crossing_after_a_failover_costs_no_items(pool, stack, monkeypatch):
+    """The crossing gives a new CAS to all items that are older than the failover."""
+    monkeypatch.setenv(SWITCHES, "follow-quickly,forgive-at-once")
+    cluster = stack.enter_context(Cluster([1, 1, 1, 1]))
+    old = PoolClient(pool)
+    old.write(dict.fromkeys(KEYS, Item(b"old")))
+    first = stack.enter_context(Migration(pool, cluster.nodes[0], "--once"))
+    assert first.wait() == 0, first.errors
+    with cluster.nodes.pop() as lost:
+        lost.kill()
+    cluster.await_ring(3)
+    run = stack.enter_context(Migration(pool, cluster.nodes[0], "--quiet-time", "1"))
+    run.await_phase("safe")
+    await_following(cluster, 3)
+    # A write to the pool starts another last pass.
+    reports = run.output.count('"following"')
+    old.write({b"other": Item(b"new")})
+    wait_until(lambda: run.output.count('"following"') > reports, "the write is noticed")
+    run.await_phase("safe")
+    assert len(old.read(KEYS)) == len(KEYS), run.errors
+    assert len(PoolClient(cluster.nodes[:1]).read(KEYS)) > len(KEYS) / 2, run.errors

@@ -104,6 +104,25 @@ import Testing
         #expect(sides == deleted)
     }
 
+    @Test(arguments: [true, false])
+    mutating func aNewCASInACrossingCostsOnlyAChangedItem(isEqual: Bool) {
+        list("k")
+        endPass()
+        let job = take()[0]
+        ledger.recordCopy(job, cas: 9, deadline: nil)
+        ledger.kilnMayHaveRestamped = true
+        ledger.beginPass()
+        list("k")
+        ledger.listOnKiln(key("k"), cas: 10, deadline: nil, size: 1)
+        endPass()
+        let original = Reading(server: 0, cas: 1, value: [1])
+        let copy = Reading(server: 0, cas: 10, value: isEqual ? [1] : [2])
+        for job in take() { _ = ledger.decide(job, memcached: [original], kiln: copy) }
+        let deletions: Int = ledger.deletionCount
+        let expected: Int = isEqual ? 0 : 2
+        #expect(deletions == expected)
+    }
+
     @Test mutating func stoppingAfterTheListedKeysWithdrawsOnlyChangedOnes() {
         list("listed")
         endPass()
