@@ -84,6 +84,10 @@ final class Session {
             let isResumed = try kiln.openJournal()
             migration.knowsKilnItems =
                 isResumed || kiln.servers.allSatisfy { $0.statistics.sum("curr_items") == 0 }
+            // An account that may not delete must fail now, not after clients have begun to move.
+            if settings.mode == .follow && !settings.kiln.security.login.isEmpty {
+                _ = try kiln.delete([Deletion(key: Pool.journalKey + Array(":probe".utf8))])
+            }
             if target !== kiln { _ = try target.measure() }
             // Opening the journal has consumed readings of Kiln's counters.
             if source === kiln { recordSourceWrite() }

@@ -21,6 +21,12 @@ public struct Deletion: Equatable, Sendable {
     public var key: [UInt8]
     /// The CAS that the item must still have; nil to delete any item.
     public var cas: UInt64?
+
+    /// Creates a deletion.
+    public init(key: [UInt8], cas: UInt64? = nil) {
+        self.key = key
+        self.cas = cas
+    }
 }
 
 /// The effect of a client's write, as a log reports it.

@@ -239,3 +239,16 @@ def test_mistaken_addresses_and_options_are_refused(pool, kiln):
     ]:
         done = migrate(old, new, *options)
         assert (done.returncode, message in done.stderr) == (code, True), done.stderr
+
+
+def test_an_account_that_may_not_delete_is_refused_before_anything_is_copied(stack, pool, tmp_path, monkeypatch):
+    monkeypatch.setenv("KILN_PASSWORD", "secret")
+    users = tmp_path / "users"
+    users.write_text(run_kiln("auth", "hash", "bob", "--rights", "read,write,stats").stdout)
+    users.chmod(0o600)
+    kiln = stack.enter_context(Server("kiln", "-t", "1", "-Y", str(users), login=b"bob secret"))
+    assert pool[0].connect().set(b"k", b"v") == b"STORED"
+    run = stack.enter_context(Migration(pool, kiln, "--user", "bob"))
+    wait_until(lambda: run.process.poll() is not None or run.status.get("copied"), "an exit or a copy")
+    assert kiln.connect().get(b"k") is None
+    assert run.wait() == 1 and "needs the rights" in run.errors
