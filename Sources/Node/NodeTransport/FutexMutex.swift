@@ -67,7 +67,9 @@ public struct FutexMutex<Value: ~Copyable>: ~Copyable, @unchecked Sendable {
     ) throws(Failure) -> sending Result {
         lock.lock()
         defer { lock.unlock() }
-        return try body(&value.pointee)
+        // ThreadSanitizer would count `&value.pointee` as a write to the constant `value` too.
+        let pointer = value
+        return try body(&pointer.pointee)
     }
 }
 
