@@ -145,6 +145,25 @@ import Testing
         }
     }
 
+    /// Its clients' writes would otherwise go to a former owner, and fail.
+    @Test(arguments: ["a", "b", "d"])
+    func aLeavingNodeGetsTablesUntilItEnds(first: String) throws {
+        var cluster = try TestNodes.cluster(["a", "b", "c", "d", "e"])
+        cluster.run(milliseconds: 5_000)
+        cluster.step(.leave, on: first)
+        for _ in 0..<5_000 where cluster[first].instance.swim.myself.status != .left {
+            cluster.run(milliseconds: 1)
+        }
+        cluster.run(milliseconds: 300)
+        try #require(cluster.members(first).count == 4)
+        cluster.step(.leave, on: "e")
+        cluster.run(milliseconds: 600)
+        #expect(!cluster[first].hasLeft)
+        #expect(cluster.members(first).count == 3)
+        cluster.run(milliseconds: 3_000)
+        #expect(cluster["c"].instance.raft.configuration.members.count == 3)
+    }
+
     @Test func aFlushIsDoneWhenNobodyServesThePast() throws {
         var cluster = try formed()
         cluster.nodes["c"]?.installs = false

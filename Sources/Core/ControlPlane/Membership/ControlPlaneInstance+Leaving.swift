@@ -1,6 +1,6 @@
 // A graceful departure has four steps. The node hands off its items; leaves the routing table, so
-// that others own its keys; leaves Raft, so that no quorum depends on it; and leaves SWIM, so that
-// it is not suspected.
+// that others own its keys; gives up its vote, so that no quorum depends on it; and leaves SWIM, so
+// that it is not suspected.
 
 import Placement
 import Primitives

@@ -13,7 +13,9 @@ extension ControlPlaneInstance {
         let present = raft.configuration
         if let learner = newLearner(present) { return .addLearner(learner) }
         return voterChange(topology, at: now)
-            ?? stranger(among: present.learners.filter(isBystander), topology).map { .remove($0) }
+            ?? stranger(among: present.learners.filter(isBystander), topology, at: now).map {
+                .remove($0)
+            }
     }
 
     /// The number of voters that the cluster should have.
@@ -39,7 +41,8 @@ extension ControlPlaneInstance {
         guard let leaderState else { return nil }
         let (present, wanted) = (raft.configuration, wantedVoters)
         let fit = candidates(topology, present, at: now)
-        if let stranger = stranger(among: present.members.filter { !isBystander($0) }, topology) {
+        let members = present.members.filter { !isBystander($0) }
+        if let stranger = stranger(among: members, topology, at: now) {
             // If one of three healthy voters is leaving, add its replacement first: four voters
             // survive a failure, but two do not.
             if wanted > 2, present.voters.count == 3, present.voters.contains(stranger),
@@ -48,7 +51,9 @@ extension ControlPlaneInstance {
                 if let candidate = fit.first { return .promote(candidate) }
                 if isMeetingLearners(present, at: now) { return nil }
             }
-            return safeRemoval(to: stranger, .remove(stranger), present, at: now)
+            let change: RaftInstance.MembershipChange =
+                isStillLeaving(stranger, at: now) ? .demote(stranger) : .remove(stranger)
+            return safeRemoval(to: stranger, change, present, at: now)
         }
         let unfit = unfitVoter(present, topology, at: now)
         // A draining voter still works but may soon be gone, so replace it if possible.
@@ -108,6 +113,7 @@ extension ControlPlaneInstance {
         }
         return present.learners.contains {
             leaderState.entry($0)?.mayVote != false && swim.member($0)?.status == .alive
+                && !hasDeparted($0)
         }
     }
 
@@ -166,6 +172,15 @@ extension ControlPlaneInstance {
         }
     }
 
+    /// Returns true if a node has left the routing table, but its process may not have ended.
+    ///
+    /// It forwards its clients' requests until then, so it must get the tables as a learner.
+    private func isStillLeaving(_ node: NodeID, at now: Instant) -> Bool {
+        guard let known = swim.member(node) else { return false }
+        guard known.status == .left else { return known.status.isLive && hasDeparted(node) }
+        return now < known.since.advanced(by: .milliseconds(settings.swim.leaveMilliseconds))
+    }
+
     private func newLearner(_ present: RaftInstance.Configuration) -> NodeID? {
         // While the list is full, dead members must be removed first.
         guard !present.isFull else { return nil }
@@ -180,9 +195,11 @@ extension ControlPlaneInstance {
     ///
     /// A voter is returned only if it left gracefully or was removed by `kiln forget`. Any other
     /// voter stays until it can be replaced.
-    private func stranger(among members: [NodeID], _ topology: Topology) -> NodeID? {
+    private func stranger(among members: [NodeID], _ topology: Topology, at now: Instant) -> NodeID?
+    {
         members.first { member in
             guard member != id, topology.memberIndex(of: member) == nil else { return false }
+            if isStillLeaving(member, at: now) { return raft.configuration.voters.contains(member) }
             let status = swim.member(member)?.status
             if status == .left || hasDeparted(member) { return true }
             if forgotten.contains(member), status != .alive { return true }
@@ -211,7 +228,7 @@ extension ControlPlaneInstance {
 
     private func mayBecomeVoter(_ learner: NodeID) -> Bool {
         leaderState?.entry(learner)?.mayVote == true && swim.member(learner)?.status == .alive
-            && !isDraining(learner)
+            && !isDraining(learner) && !hasDeparted(learner)
     }
 
     /// Returns true if a node is being drained, and so may be gone soon.

@@ -108,11 +108,17 @@ extension ControlThread {
         if let target = link.target { cluster.keyring.forgetForm(at: target.text) }
         _ = link.takeWaiting()
         // A restart in place closes open links too, so only a failed attempt to connect is logged.
-        if link.reset(reason, isExpected: wasOpen, at: now), !isEnding {
+        if link.reset(reason, isExpected: wasOpen, at: now), !isEnding, !hasLeft(link.address) {
             node.logger.warning("node at \(link.address) can't be reached: \(reason)")
         }
         guard wasOpen, let member = member(at: link.address) else { return }
         step(.linkClosed(member))
+    }
+
+    /// Returns true if the node at an address has stopped in order, and none has taken its place.
+    private func hasLeft(_ address: SWIMInstance.Address) -> Bool {
+        member(at: address) == nil
+            && instance.swim.members.contains { $0.metadata.peer == address && $0.status == .left }
     }
 
     /// Returns the member at an address.
