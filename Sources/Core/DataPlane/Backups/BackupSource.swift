@@ -162,10 +162,11 @@ public struct BackupSource {
         senders = newer.nodes.map { [start = changes.start, previous = plan] node in
             let copies = newer.incompleteNodes.contains(node)
             // There is no previous plan if this node has restarted.
-            let hasRestarted = previous?.bootID(of: node) != newer.bootID(of: node)
+            let hasRestarted =
+                previous?.bootID(of: node).map { $0 != newer.bootID(of: node) } ?? !copies
             return BackupSender(
                 to: node, from: start, copies: copies,
-                mayRepair: hasRestarted && !copies || unrepaired.contains(node))
+                mayRepair: hasRestarted || unrepaired.contains(node))
         }
         plan = newer.outgoing == nil ? nil : newer
         isInUse = plan != nil
