@@ -20,7 +20,9 @@ extension ControlPlaneInstance {
 
     /// The number of voters that the cluster should have.
     var wantedVoters: Int {
-        settings.voters(size: raft.configuration.members.count { !isBystander($0) })
+        let present = raft.configuration
+        let learners = present.learners.count { !isBystander($0) && !hasDeparted($0) }
+        return settings.voters(size: present.voters.count + learners)
     }
 
     /// Returns true for a near node that neither votes nor has a disk to do so.
