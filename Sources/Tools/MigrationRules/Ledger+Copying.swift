@@ -125,10 +125,13 @@ extension Ledger {
         windows.add(key, server: server)
     }
 
+    private func kilnMayHaveUpdated(_ number: Int) -> Bool {
+        source == .memcached && kilnHasUpdates && entries[number].kilnCAS != 0
+    }
+
     private func obstacle(_ number: Int, hasRoom: Bool) -> Omission? {
         // A client may have updated the previous copy just before it was deleted.
-        let mayBeOutdated = kilnHasUpdates && entries[number].kilnCAS != 0
-        if entries[number].isBlocked || mayBeOutdated { return .changedInKiln }
+        if entries[number].isBlocked || kilnMayHaveUpdated(number) { return .changedInKiln }
         if !isCopying { return .copyingStopped }
         return hasRoom ? nil : .noRoom
     }
@@ -165,7 +168,9 @@ extension Ledger {
         }
         // A miss in Kiln proves nothing while the key has no owner, but a delete does.
         delete(number, on: source.other)
-        if !memcached.isEmpty && kiln != nil && targetMayBeNewer {
+        // A client may have updated an earlier copy before it vanished.
+        let mayBeOutdated = kiln != nil || kilnMayHaveUpdated(number)
+        if !memcached.isEmpty && mayBeOutdated && targetMayBeNewer {
             delete(number, on: source)
             entries[number].isBlocked = true
             omit(number, .changedInKiln)

@@ -94,7 +94,7 @@ def test_a_crossing_after_a_failover_costs_no_items(pool, stack, monkeypatch):
     with cluster.nodes.pop() as lost:
         lost.kill()
     cluster.await_ring(3)
-    run = stack.enter_context(Migration(pool, cluster.nodes[0], "--quiet-time", "1"))
+    run = stack.enter_context(Migration(pool, cluster.nodes[0], "--quiet-time", "4"))
     run.await_phase("safe")
     await_following(cluster, 3)
     # A write to the pool starts another last pass.

@@ -104,22 +104,22 @@ import Testing
         #expect(sides == deleted)
     }
 
-    @Test(arguments: [true, false])
-    mutating func aNewCASInACrossingCostsOnlyAChangedItem(isEqual: Bool) {
+    @Test(arguments: [1, 2, nil] as [UInt8?])
+    mutating func aNewCASInACrossingCostsOnlyAChangedItem(value: UInt8?) {
         list("k")
         endPass()
         let job = take()[0]
         ledger.recordCopy(job, cas: 9, deadline: nil)
-        ledger.kilnMayHaveRestamped = true
+        (ledger.kilnMayHaveRestamped, ledger.kilnHasUpdates) = (true, true)
         ledger.beginPass()
         list("k")
         ledger.listOnKiln(key("k"), cas: 10, deadline: nil, size: 1)
         endPass()
         let original = Reading(server: 0, cas: 1, value: [1])
-        let copy = Reading(server: 0, cas: 10, value: isEqual ? [1] : [2])
+        let copy = value.map { Reading(server: 0, cas: 10, value: [$0]) }
         for job in take() { _ = ledger.decide(job, memcached: [original], kiln: copy) }
         let deletions: Int = ledger.deletionCount
-        let expected: Int = isEqual ? 0 : 2
+        let expected: Int = value == 1 ? 0 : 2
         #expect(deletions == expected)
     }
 
