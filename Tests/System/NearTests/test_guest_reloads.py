@@ -1,5 +1,6 @@
 """A near node reports the true effect of a reload or a restart."""
 
+import json
 import signal
 
 from blackbox.cluster import Cluster, run_kiln
@@ -13,6 +14,8 @@ def test_sighup_reads_its_settings_file(tmp_path):
     settings = tmp_path / "near.conf"
     settings.write_text("weight = 0\n")
     with Cluster([1]) as cluster, Guest(cluster.nodes[0].name, "--config", settings) as guest:
+        rows = json.loads(run_kiln("config", "running", "--server", str(guest.path), "-o", "json").stdout)["settings"]
+        assert [row["source"] for row in rows if row["name"] == "threads"] == ["default"]
         settings.write_text("disable-flush-all = true\nthreads = 2\n")
         guest.process.send_signal(signal.SIGHUP)
         guest.await_log("reload")

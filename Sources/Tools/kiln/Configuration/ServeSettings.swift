@@ -14,6 +14,8 @@ struct ServeSettings {
     /// The place where an option was set: the command line, an environment variable or a file.
     enum Source: Equatable {
         case commandLine
+        /// A default of `kiln near` that differs from the one of `kiln serve`.
+        case nearDefault
         case environment(String)
         case file(path: String, line: Int)
     }
@@ -47,6 +49,9 @@ struct ServeSettings {
         if let file, !file.isEmpty { read(ConfigurationFile(path: file)) }
         let given = settings
         readCommandLine(defaults)
+        settings = settings.mapValues {
+            Setting(option: $0.option, values: $0.values, source: .nearDefault)
+        }
         settings.merge(given) { _, setting in setting }
     }
 
@@ -309,6 +314,7 @@ extension ServeSettings.Source: CustomStringConvertible {
     var description: String {
         switch self {
         case .commandLine: "command line"
+        case .nearDefault: "default"
         case .environment(let variable): variable
         case .file(let path, let line): "\(path):\(line)"
         }
