@@ -61,6 +61,22 @@ import Testing
         }
     }
 
+    /// Six members need three voters, even while the seventh stays a learner for its last second.
+    @Test func aDepartingLearnerDoesNotRaiseTheNumberOfVoters() throws {
+        let names = ["a", "b", "c", "d", "e", "f", "g"]
+        var cluster = try formed(names)
+        let leader = try #require(cluster.leader)
+        let leaver = try #require(try voters(cluster, names).first { $0 != leader })
+        cluster.step(.leave, on: leaver)
+        var counts: [Int] = []
+        for _ in 0..<5_000 {
+            let count = cluster[leader].instance.raft.configuration.voters.count
+            if count != counts.last { counts.append(count) }
+            cluster.run(milliseconds: 1)
+        }
+        #expect(counts == [5, 4, 3])
+    }
+
     /// One of three nodes is dead, but not yet detected, when another announces that it is leaving.
     @Test(arguments: [10, 100, 400, 800, 1_600])
     func aGoodbyeBesideADeathLeavesAQuorum(milliseconds: Int) throws {

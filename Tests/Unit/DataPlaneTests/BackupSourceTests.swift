@@ -41,7 +41,8 @@ import Testing
     private func install(_ topology: Topology, isSettled: Bool = true) throws {
         for (side, member) in zip([owner, keeper], Self.members) {
             let table = try RoutingTable(topology, for: member.id)
-            side.shard.install(BackupPlan(table, bootID: member.bootID))
+            let listed = topology.members.first { $0.id == member.id } ?? member
+            side.shard.install(BackupPlan(table, bootID: listed.bootID))
             side.shard.adopt(epoch: topology.epoch)
         }
         if isSettled { _ = owner.shard.backups.source.activate(settled: topology.epoch) }
@@ -222,6 +223,33 @@ import Testing
         let answer = store(try #require(compose()))
         missing = [0]
         #expect(hear(answer) && source.counts?.first?.missing == 8)
+    }
+
+    /// The copy skips the arcs whose role is complete, so only a repair sends their items.
+    @Test func aNodeThatRestartsDuringACopyIsRepaired() throws {
+        for key in keys { set(key) }
+        try begin()
+        var topology = backedUp
+        func apply(_ next: Topology?) throws {
+            topology = try #require(next).reviewingBackups(after: topology)
+            try install(topology)
+        }
+        let (sender, position) = (Self.members[0].id, hash(keys[0]).value)
+        try apply(topology.completingBackup(try #require(source.id), of: sender))
+        let arc = Arc.positions(after: position - 1, through: position)
+        try apply(topology.beginningHandOff(of: [arc], from: sender, to: node))
+        _ = keeper.run("delete \(keys[1])\r\n")
+        var members = topology.members
+        members[1].heirOf = members[1].bootID
+        members[1].bootID += 1
+        members[1].restartedInPlace = true
+        try apply(topology.changing(members: members))
+        try #require(source.plan?.incompleteNodes == [node])
+        settle()
+        try #require(kept(keys[1]) == nil)
+        owner.shard.tendBackups(of: 1, at: owner.now.instant)
+        settle()
+        #expect(kept(keys[1]) == "x")
     }
 
     @Test func aStateBringsTheReceiptsOfALostMessage() throws {
