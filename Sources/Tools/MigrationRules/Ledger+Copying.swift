@@ -125,13 +125,14 @@ extension Ledger {
         windows.add(key, server: server)
     }
 
-    private func kilnMayHaveUpdated(_ number: Int) -> Bool {
-        source == .memcached && kilnHasUpdates && entries[number].kilnCAS != 0
+    private func wasCopiedToKiln(_ number: Int) -> Bool {
+        source == .memcached && entries[number].kilnCAS != 0
     }
 
     private func obstacle(_ number: Int, hasRoom: Bool) -> Omission? {
         // A client may have updated the previous copy just before it was deleted.
-        if entries[number].isBlocked || kilnMayHaveUpdated(number) { return .changedInKiln }
+        let mayBeOutdated = kilnHasUpdates && wasCopiedToKiln(number)
+        if entries[number].isBlocked || mayBeOutdated { return .changedInKiln }
         if !isCopying { return .copyingStopped }
         return hasRoom ? nil : .noRoom
     }
@@ -168,8 +169,8 @@ extension Ledger {
         }
         // A miss in Kiln proves nothing while the key has no owner, but a delete does.
         delete(number, on: source.other)
-        // A client may have updated an earlier copy before it vanished.
-        let mayBeOutdated = kiln != nil || kilnMayHaveUpdated(number)
+        // A client may have changed an earlier copy before it vanished.
+        let mayBeOutdated = kiln != nil || wasCopiedToKiln(number)
         if !memcached.isEmpty && mayBeOutdated && targetMayBeNewer {
             delete(number, on: source)
             entries[number].isBlocked = true

@@ -110,7 +110,7 @@ import Testing
         endPass()
         let job = take()[0]
         ledger.recordCopy(job, cas: 9, deadline: nil)
-        (ledger.kilnMayHaveRestamped, ledger.kilnHasUpdates) = (true, true)
+        ledger.kilnMayHaveRestamped = true
         ledger.beginPass()
         list("k")
         ledger.listOnKiln(key("k"), cas: 10, deadline: nil, size: 1)
