@@ -13,14 +13,27 @@ internal import Routing
 internal import Storage
 internal import Synchronization
 
-/// One shard and its lock, stored at a fixed address.
-struct ShardCell: ~Copyable {
+/// The fixed addresses of a lock and of the shard that follows it in memory.
+///
+/// If both were fields of one value, ThreadSanitizer would count each change of the shard as a
+/// write to the lock.
+private struct ShardCell {
     /// Guards ``shard`` if the node has more than one event loop.
-    let lock = FutexLock()
-    var shard: ShardInstance
+    let lock: UnsafeMutablePointer<FutexLock>
+    let shard: UnsafeMutablePointer<ShardInstance>
 
-    init(_ shard: consuming ShardInstance) {
-        self.shard = shard
+    private static var shardOffset: Int {
+        max(MemoryLayout<FutexLock>.stride, MemoryLayout<ShardInstance>.alignment)
+    }
+
+    /// The stride of the cells, a multiple of two cache lines because CPUs fetch lines in pairs.
+    static var bytes: Int { (shardOffset + MemoryLayout<ShardInstance>.size + 127) & ~127 }
+
+    @inline(__always)
+    init(_ number: Int, in cells: UnsafeMutableRawPointer) {
+        let start = cells + number &* Self.bytes
+        lock = start.assumingMemoryBound(to: FutexLock.self)
+        shard = (start + Self.shardOffset).assumingMemoryBound(to: ShardInstance.self)
     }
 }
 
@@ -44,19 +57,11 @@ struct ShardAccess: @unchecked Sendable {
     let probes: UnsafePointer<IndexProbe>
     let secret: UInt64
 
-    /// The stride of the cells, a multiple of two cache lines because CPUs fetch lines in pairs.
-    static let cellBytes = (MemoryLayout<ShardCell>.size + 127) & ~127
-
-    @inline(__always)
-    private func cell(_ number: Int) -> UnsafeMutablePointer<ShardCell> {
-        (cells + number &* Self.cellBytes).assumingMemoryBound(to: ShardCell.self)
-    }
-
     /// Prefetches a shard's lock and counters, which may be in another CPU's cache.
     @inline(__always)
     func prefetch(_ number: Int) {
         if isSingleLoop { return }
-        kiln_prefetch_write(cells + number &* Self.cellBytes)
+        kiln_prefetch_write(ShardCell(number, in: cells).lock)
     }
 
     /// Returns a key's shard, using hash bits that are nearly independent of those used by the
@@ -70,11 +75,11 @@ struct ShardAccess: @unchecked Sendable {
     func withShard<R: ~Copyable>(_ number: Int, _ body: (inout ShardInstance) -> sending R)
         -> sending R
     {
-        let cell = cell(number)
-        if isSingleLoop { return body(&cell.pointee.shard) }
-        cell.pointee.lock.lock()
-        defer { cell.pointee.lock.unlock() }
-        return body(&cell.pointee.shard)
+        let cell = ShardCell(number, in: cells)
+        if isSingleLoop { return body(&cell.shard.pointee) }
+        cell.lock.pointee.lock()
+        defer { cell.lock.pointee.unlock() }
+        return body(&cell.shard.pointee)
     }
 
     /// Calls `body` with each shard that the given loop maintains.
@@ -148,7 +153,7 @@ struct ShardTable: Sendable {
         pool = SharedPool(slots, segments: segments, infos: infos, file: file)
         let secret = file?.header.secret ?? UInt64.random(in: 1...UInt64.max)
         let cells = UnsafeMutableRawPointer.allocate(
-            byteCount: shards * ShardAccess.cellBytes, alignment: 128)
+            byteCount: shards * ShardCell.bytes, alignment: 128)
         let probes = UnsafeMutablePointer<IndexProbe>.allocate(capacity: shards)
         let inherited = InheritedIndexes.take(from: record, for: remains, shape)
         (wereIndexesLost, plan) = (inherited == nil, shape.plan(for: configuration.memory))
@@ -180,8 +185,9 @@ struct ShardTable: Sendable {
             }
             (probes + shard).initialize(to: store.probe)
             let instance = Self.instance(shard, store, configuration, shape, copies)
-            (cells + shard * ShardAccess.cellBytes).assumingMemoryBound(to: ShardCell.self)
-                .initialize(to: ShardCell(instance))
+            let cell = ShardCell(shard, in: cells)
+            cell.lock.initialize(to: FutexLock())
+            cell.shard.initialize(to: instance)
         }
         access = ShardAccess(
             count: shards, cells: cells, isSingleLoop: configuration.threads == 1,
@@ -226,8 +232,9 @@ struct ShardTable: Sendable {
     /// No thread may use a shard afterwards.
     func release() {
         for shard in 0..<count {
-            (access.cells + shard * ShardAccess.cellBytes).assumingMemoryBound(to: ShardCell.self)
-                .deinitialize(count: 1)
+            let cell = ShardCell(shard, in: access.cells)
+            cell.lock.deinitialize(count: 1)
+            cell.shard.deinitialize(count: 1)
         }
         access.cells.deallocate()
         UnsafeMutablePointer(mutating: access.probes).deinitialize(count: count).deallocate()
