@@ -77,7 +77,7 @@ def parse_options(words: list[str] | None = None) -> argparse.Namespace:
     add("--outage", type=positive, default=5.0, help="seconds for which a server is dead, paused or cut off")
     add("--recovery", type=positive, default=16.0, help="seconds of traffic after that, before clients are reset")
     add("--load", type=positive, default=1.0, help="factor for the applications' page rates")
-    add("--jobs", type=count, default=min(4, len(os.sched_getaffinity(0))), help="sets of servers that run side by side")
+    add("--jobs", type=count, default=min(4, len(os.sched_getaffinity(0))), help="sets of servers that run in parallel")
     add(
         "--kiln-options",
         type=shlex.split,
