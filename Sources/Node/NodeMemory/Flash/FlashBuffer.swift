@@ -11,6 +11,16 @@ struct FlashBuffer: @unchecked Sendable {
     /// The pieces that the buffer may add while the device pauses.
     private static let extraPieces = 32
 
+    /// The memory of one piece.
+    private final class Piece {
+        let bytes = FlashFile.allocateBlocks(bytes: pieceBytes)
+
+        /// Clears the bytes, because unused ones reach the file and must not be old heap contents.
+        init() { bytes.initializeMemory(as: UInt8.self, repeating: 0) }
+
+        deinit { bytes.deallocate() }
+    }
+
     var space: FlashSpace
     /// The position up to which the log has been written, or has failed to be.
     private(set) var written: UInt64
@@ -25,7 +35,7 @@ struct FlashBuffer: @unchecked Sendable {
     /// The number of pieces that the largest value takes.
     private let largestPieces: Int
     /// Consecutive pieces of the log up to the head, and the position of the first.
-    private var pieces: [UnsafeMutableRawBufferPointer] = []
+    private var pieces: [Piece] = []
     private var piecesStart: UInt64
 
     init(_ space: FlashSpace, largestBytes: Int) {
@@ -61,7 +71,7 @@ struct FlashBuffer: @unchecked Sendable {
         else { return nil }
         if blockEnd < position { gaps.append(blockEnd..<position) }
         while piecesStart + UInt64(pieces.count * Self.pieceBytes) < log.head {
-            let piece = takeOldestPiece(above: keptPieces - 1) ?? Self.allocatePiece()
+            let piece = takeOldestPiece(above: keptPieces - 1) ?? Piece()
             pieces.append(piece)
         }
         forEachPart(at: position, count: value.count) { part, offset in
@@ -70,15 +80,8 @@ struct FlashBuffer: @unchecked Sendable {
         return position
     }
 
-    /// Returns a new piece, whose unused bytes reach the file and so must not be old heap contents.
-    private static func allocatePiece() -> UnsafeMutableRawBufferPointer {
-        let piece = FlashFile.allocateBlocks(bytes: pieceBytes)
-        piece.initializeMemory(as: UInt8.self, repeating: 0)
-        return piece
-    }
-
     /// Removes the oldest of more than `count` pieces, if the file has all of its values.
-    private mutating func takeOldestPiece(above count: Int) -> UnsafeMutableRawBufferPointer? {
+    private mutating func takeOldestPiece(above count: Int) -> Piece? {
         let valuesEnd = piecesStart + UInt64((1 + largestPieces) * Self.pieceBytes)
         guard pieces.count > count, valuesEnd <= written else { return nil }
         piecesStart += UInt64(Self.pieceBytes)
@@ -135,7 +138,7 @@ struct FlashBuffer: @unchecked Sendable {
         written += UInt64(count)
         if hasFailed { failedEnd = written }
         gaps.removeAll { $0.upperBound <= written }
-        while let piece = takeOldestPiece(above: keptPieces) { piece.deallocate() }
+        while takeOldestPiece(above: keptPieces) != nil {}
     }
 
     // MARK: Addresses
@@ -144,7 +147,7 @@ struct FlashBuffer: @unchecked Sendable {
     private func part(at position: UInt64, count: Int) -> UnsafeMutableRawBufferPointer {
         let (index, lead) = Int(position - piecesStart).quotientAndRemainder(
             dividingBy: Self.pieceBytes)
-        return .init(rebasing: pieces[index][lead...].prefix(count))
+        return .init(rebasing: pieces[index].bytes[lead...].prefix(count))
     }
 
     /// Calls `body` with each piece's memory for a range of the log, and its offset in that range.
