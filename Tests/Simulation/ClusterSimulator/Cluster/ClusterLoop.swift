@@ -84,7 +84,14 @@ final class ClusterLoop {
 
     /// Links to members, by the router's numbers.
     var slots: [ClusterLink?] = [] { didSet { links = slots.compactMap { $0 } } }
-    private(set) var links: [ClusterLink] = []
+    private(set) var links: [ClusterLink] = [] {
+        // Held frames refer to their link, so they would keep each other alive.
+        didSet {
+            for link in oldValue where !links.contains(where: { $0 === link }) {
+                link.heldBack = []
+            }
+        }
+    }
     /// The clients and peers, by the router's connection numbers.
     var ends: [ConnectionNumber: ClusterEnd] = [:]
     /// The incoming connections from other nodes' loops.
@@ -101,6 +108,8 @@ final class ClusterLoop {
             host, id: memory.guestID ?? id, bootID: memory.guestID?.value ?? address.bootID)
         router.readsBeforeCopying = 1
     }
+
+    deinit { for link in links { link.heldBack = [] } }
 
     var number: Int { address.loop }
     var gate: ServeGate? { router.gateSnapshot }
