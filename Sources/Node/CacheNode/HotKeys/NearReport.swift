@@ -61,6 +61,17 @@ extension NodeShared {
     /// The newest topology; nil on a standalone node, and before the node has joined.
     var topology: Topology? { cluster?.table.withLock { $0 }?.topology }
 
+    /// How often and how long this node's writes have waited for each holder.
+    var writeWaits: [WriteWaits] {
+        coherence?.sessions.withLock { sessions in
+            sessions.waits.map {
+                WriteWaits(
+                    holder: $0.holder, writes: Double($0.invalidations),
+                    nanoseconds: Double($0.nanoseconds))
+            }
+        } ?? []
+    }
+
     /// Samples the counters from which ``addNearRates(to:)`` computes rates.
     func sampleNearCounters(at now: Instant) {
         guard let coherence else { return }
@@ -70,18 +81,15 @@ extension NodeShared {
         totals.reads.forwardedReads = Double(total(.forwardedReads))
         totals.reads.savedBytes = Double(total(.savedBytes))
         totals.reads.copies = Int(clamping: total(.copies))
-        totals.waits = coherence.sessions.withLock { $0.waits }.map {
-            .init(
-                holder: $0.holder, writes: Double($0.invalidations),
-                nanoseconds: Double($0.nanoseconds))
-        }
+        totals.waits = writeWaits
         coherence.nearMeter.withLock { $0.record(totals, at: now) }
     }
 
     /// Adds this node's reads if it is a near node, and its waits for holders.
     func addNearRates(to load: inout CoherenceMessage.Load) {
-        guard let meter = coherence?.nearMeter.withLock({ $0 }) else { return }
-        if configuration.isNear { load.near = meter.reads }
-        load.writeWaits = meter.waits
+        guard let coherence else { return }
+        let (reads, waits) = coherence.nearMeter.withLock { ($0.reads, $0.waits) }
+        if configuration.isNear { load.near = reads }
+        load.writeWaits = waits
     }
 }

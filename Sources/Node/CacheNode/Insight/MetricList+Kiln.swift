@@ -87,14 +87,14 @@ extension MetricList {
 
     /// Adds a series for each holder that is a member or a guest now.
     private mutating func addWaits(_ shared: NodeShared) {
-        guard let topology = shared.topology, let coherence = shared.coherence else { return }
+        guard let topology = shared.topology else { return }
         // A restarted node has a new ID, and may be listed next to its previous process.
         var sums: [String: (count: Double, seconds: Double)] = [:]
-        for waits in coherence.sessions.withLock({ $0.waits }) {
+        for waits in shared.writeWaits {
             let member = topology.memberIndex(of: waits.holder).map { topology.members[$0].name }
             guard let name = member ?? shared.nearName(of: waits.holder) else { continue }
-            sums[name, default: (0, 0)].count += Double(waits.invalidations)
-            sums[name, default: (0, 0)].seconds += Double(waits.nanoseconds) / 1e9
+            sums[name, default: (0, 0)].count += waits.writes
+            sums[name, default: (0, 0)].seconds += waits.nanoseconds / 1e9
         }
         guard !sums.isEmpty else { return }
         let holders = sums.sorted { $0.key < $1.key }
