@@ -109,8 +109,9 @@ def count_hits(reply, keys, size):
 
 
 def has_timed_out(node):
+    """Returns whether a forwarded request got no reply in time, or reached its owner so late that it was refused."""
     with urllib.request.urlopen(f"http://127.0.0.1:{node.http_port}/metrics", timeout=20) as answer:
-        return re.search(r'"unanswered"\} [1-9]', answer.read().decode()) is not None
+        return re.search(r'kiln_forwards_total.*"(unanswered|refused)"\} [1-9]', answer.read().decode()) is not None
 
 
 @pytest.mark.parametrize("threads", [1, 4])
@@ -121,7 +122,7 @@ def test_a_full_node_stays_near_its_limit(threads):
 
 
 @pytest.mark.parametrize("threads", [1, 4])
-def test_a_burst_of_forwarded_reads_is_bounded_answered_and_released(threads):
+def test_a_burst_of_forwarded_reads_is_bounded_answered_and_released(threads, timing):
     with Cluster([1, 1, 1], "--hot-keys", "off", threads=threads) as cluster:
         home = cluster.nodes[0]
         fill(home)
@@ -136,11 +137,11 @@ def test_a_burst_of_forwarded_reads_is_bounded_answered_and_released(threads):
             assert home.peak_resident_bytes() <= LIMIT + OVERHEAD + 24 * MIB, protocol
             hits = sum(count_hits(reply, some, size) for reply, some in zip(replies, asked, strict=True))
             # On a busy machine an owner can miss a timeout, which makes reads miss.
-            assert hits == 200 * 50 or has_timed_out(home), protocol
+            assert hits == 200 * 50 or (not timing.is_idle and has_timed_out(home)), protocol
         await_bound(home)
 
 
-def test_a_burst_of_hot_keys_without_copies_is_bounded_too():
+def test_a_burst_of_hot_keys_without_copies_is_bounded_too(timing):
     """Most of the pinned keys' copies do not fit, so their reads are forwarded."""
     with Cluster([1, 1, 1]) as cluster:
         home = cluster.nodes[0]
@@ -155,4 +156,4 @@ def test_a_burst_of_hot_keys_without_copies_is_bounded_too():
             replies = exchange(home, [read_many(protocol, some) for some in asked])
             assert home.peak_resident_bytes() <= LIMIT + OVERHEAD + 32 * MIB, protocol
             hits = sum(count_hits(reply, some, size) for reply, some in zip(replies, asked, strict=True))
-            assert hits == 200 * 5 or has_timed_out(home), protocol
+            assert hits == 200 * 5 or (not timing.is_idle and has_timed_out(home)), protocol
