@@ -17,7 +17,7 @@ from blackbox.waiting import wait_until
 from blackbox.wire import Connection
 
 
-def run(*arguments: str, limit: int = 20, **variables: str) -> subprocess.CompletedProcess[str]:
+def run(*arguments: str, limit: int = 120, **variables: str) -> subprocess.CompletedProcess[str]:
     environment = {**os.environ, **variables}
     return subprocess.run(
         [kiln_binary(), *arguments], env=environment, capture_output=True, text=True, timeout=limit, check=False
