@@ -61,7 +61,7 @@ extension NodeShared {
     /// The newest topology; nil on a standalone node, and before the node has joined.
     var topology: Topology? { cluster?.table.withLock { $0 }?.topology }
 
-    /// How often and how long this node's writes have waited for each holder.
+    /// The waits of this node's writes for each holder, as totals instead of rates.
     var writeWaits: [WriteWaits] {
         coherence?.sessions.withLock { sessions in
             sessions.waits.map {
