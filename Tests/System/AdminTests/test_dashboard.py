@@ -249,6 +249,17 @@ def test_it_fits(trio: Cluster, width: str, is_dark: bool, tmp_path: Path) -> No
             page.picture(Path(folder) / f"{width}-{'dark' if is_dark else 'light'}.png")
 
 
+@pytest.mark.parametrize("width", WIDTHS)
+def test_every_paragraph_wraps_the_longest_key(trio: Cluster, width: str, tmp_path: Path) -> None:
+    with Page(tmp_path / "profile", *WIDTHS[width]) as page:
+        page.open(f"http://127.0.0.1:{trio.nodes[0].http_port}/")
+        wait_until(lambda: text(page, "#updated"), "the page has asked the node", 60)
+        # One script writes and measures, so that no update of the page comes in between.
+        script = """document.querySelectorAll('p').forEach(part => { part.hidden = false; part.textContent = 'k'.repeat(250) });
+            document.documentElement.scrollWidth"""
+        assert page.run(script) <= WIDTHS[width][0]
+
+
 def test_it_says_when_the_node_is_gone(tmp_path: Path) -> None:
     with Cluster([1]) as cluster, Page(tmp_path / "profile", 1400, 900) as page:
         page.open(f"http://127.0.0.1:{cluster.nodes[0].http_port}/")
