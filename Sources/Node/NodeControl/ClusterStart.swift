@@ -1,6 +1,6 @@
 // Startup of a clustered node, from its configuration to a running control plane.
 internal import ControlPlane
-package import Glibc
+internal import Glibc
 package import Logging
 package import NodeTransport
 package import Placement
@@ -26,7 +26,7 @@ package protocol InheritedItems {
 package protocol NodeStart {
     var cluster: ClusterShared { get }
     /// Starts the control thread.
-    func run(_ node: any ControlledNode) throws(NodeError) -> pthread_t
+    func run(_ node: any ControlledNode) throws(NodeError) -> NodeThread.Handle
 }
 
 /// A member that is configured but whose control thread has not started yet.
@@ -166,7 +166,7 @@ package final class ClusterStart: NodeStart {
     }
 
     /// Starts the control thread.
-    package func run(_ node: any ControlledNode) throws(NodeError) -> pthread_t {
+    package func run(_ node: any ControlledNode) throws(NodeError) -> NodeThread.Handle {
         if let path = cluster.configuration.dataDirectory {
             try cluster.loadOwedDeletes(from: path, node.logger)
         }

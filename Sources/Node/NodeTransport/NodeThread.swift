@@ -1,8 +1,14 @@
-package import CLinux
+internal import CLinux
 internal import Glibc
 
 /// Starts threads with names that are visible in `top -H`.
 package enum NodeThread {
+    /// A `pthread_t`, for declarations that other modules see.
+    ///
+    /// Both Glibc and CLinux declare that name, and the kind of build decides which of them the
+    /// compiler wants imported.
+    package typealias Handle = UInt
+
     /// The maximum number of event loops on a node.
     ///
     /// memcached warns above 64 threads. A cache that needs more is better run as several nodes.
@@ -25,7 +31,7 @@ package enum NodeThread {
     /// A thread that does not serve clients yields the CPU to threads that do.
     package static func start(
         _ name: String, servesClients: Bool = false, _ body: sending @escaping () -> Void
-    ) throws(NodeError) -> pthread_t {
+    ) throws(NodeError) -> Handle {
         var thread = pthread_t()
         let job = Unmanaged.passRetained(Job(name, servesClients, body))
         let failure = pthread_create(

@@ -1,6 +1,4 @@
 // Startup of a near node that is no member: it has no peer port, gossip or Raft.
-internal import CLinux
-package import Glibc
 package import NodeTransport
 internal import Placement
 internal import Primitives
@@ -27,7 +25,7 @@ package struct GuestStart: NodeStart {
         cluster.restart.bequeath((try? ClusterHandover(protobuf: handover))?.deletes ?? [])
     }
 
-    package func run(_ node: any ControlledNode) throws(NodeError) -> pthread_t {
+    package func run(_ node: any ControlledNode) throws(NodeError) -> NodeThread.Handle {
         node.send(.inheritDeletes, loop: 0)
         return try GuestThread.start(GuestThread(node, cluster, access))
     }
