@@ -26,4 +26,10 @@ func fuzzConfiguration(_ start: UnsafePointer<UInt8>, _ count: Int) -> CInt {
     enum MemcachedFile {
         static func translation(of lines: [String]) -> [String]? { nil }
     }
+
+    /// Replaces the table of options for the same reason, with a name that the fuzzer finds soon.
+    enum ServeOption {
+        enum Kind { case list }
+        static let all: [(name: String, kind: Kind)] = [("l", .list)]
+    }
 #endif
