@@ -132,7 +132,7 @@ public final class LocalCluster {
     /// Stops all processes and removes the directory.
     public func end() {
         for load in loads { interrupt(load) }
-        // Near nodes go first, while there still is a cluster to leave.
+        // Near nodes go first, while the owners can still take back their read leases.
         for node in nearNodes.values { Glibc.kill(node, SIGTERM) }
         for node in nearNodes.values { finish(node) }
         for node in nodes.values { Glibc.kill(node, SIGTERM) }
@@ -153,10 +153,10 @@ public final class LocalCluster {
 
     /// Returns the arguments that start a near node with `mebibytes` of shared memory.
     private func nearWords(_ number: Int, mebibytes: Int) -> [String] {
-        let peer = nodes.keys.min().flatMap { peerPorts[$0] } ?? 0
+        let servers = nodes.keys.sorted().map(address).joined(separator: ",")
         return [
-            "near", "--join", "127.0.0.1:\(peer)", "-s", nearPath(number), "--node-name",
-            "near-\(number)", "--near-memory", "\(mebibytes)",
+            "near", servers, "-s", nearPath(number), "--node-name", "near-\(number)",
+            "--near-memory", "\(mebibytes)",
         ]
     }
 
