@@ -111,6 +111,18 @@ import Testing
         #expect(throws: Finding.self) { try ledger.answered(write, .refused) }
     }
 
+    /// A backup node can take over without a touch that its client was never told of.
+    @Test(arguments: [false, true])
+    func onlyAnAcknowledgedTouchMustShortenALife(isAcknowledged: Bool) {
+        let second: Int64 = 1_000_000_000
+        let touch = operation(0, .gat, at: 0, PromiseLedger(keys: 1))
+        touch.isAcknowledged = isAcknowledged
+        let end = ItemEnd(at: second, leaps: 0, touches: [(touch, 5 * second)])
+        #expect(!end.hasPassed(at: second, leaps: 0))
+        #expect(end.hasPassed(at: 2 * second, leaps: 0) == isAcknowledged)
+        #expect(end.hasPassed(at: 6 * second, leaps: 0))
+    }
+
     @Test func aFlushEndsWhatWasBefore() throws {
         var ledger = PromiseLedger(keys: 1)
         let value = StoredValue(value: "a", version: 1)

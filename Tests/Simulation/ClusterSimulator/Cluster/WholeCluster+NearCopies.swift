@@ -77,7 +77,7 @@ extension WholeCluster {
         else { return }
         world.coverage.add(.nearCopiesExpired)
         world.note("drill: key-\(key) expires while \(holder.name) has a copy")
-        try run(until: world.now + 2_000_000_000 + 2 * Self.slack)
+        try run(until: world.now + 2_000_000_000 + 2 * ItemEnd.slack)
         try judgeNearCopies(on: holder)
     }
 
@@ -118,8 +118,7 @@ extension WholeCluster {
                         "programs on \(holder.name) read \(item) as key-\(key), stored was "
                             + String(describing: ledger.latest(key)))
                 }
-                guard let end = ends[item.value], end.leaps == nodes.reduce(0, { $0 + $1.leaps }),
-                    world.now > end.at + Self.slack
+                guard let end = ends[item.value], end.hasPassed(at: world.now, leaps: leaps)
                 else { continue }
                 throw Finding(
                     "nothing outlives its time", "programs on \(holder.name) still read \(item)")

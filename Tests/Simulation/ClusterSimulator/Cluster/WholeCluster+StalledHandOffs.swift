@@ -23,7 +23,7 @@ extension WholeCluster {
             let key = choices.pick(servedKeys(of: source))
         else { return }
         for key in keys.indices { _ = try carryOut(.set, key, at: source, seconds: key % 2) }
-        let expiry = world.now + 1_000_000_000 + 2 * Self.slack
+        let expiry = world.now + 1_000_000_000 + 2 * ItemEnd.slack
         world.note("drill: \(nodes[source].name) is drained, and key-\(key) arrives late")
         try ask(.steer(.drain(.init(nodes[source].id, bootID: bootID))), at: source)
         try run(atMost: Self.switchLimit) { $0.switchedTarget(of: key) != nil }
