@@ -22,7 +22,11 @@ struct SoftAnswerLedger {
         /// The only version that must go, if the write had a CAS unique.
         let version: UInt64?
         let machine: Int
-        let bootID: UInt64
+        var bootID: UInt64
+        /// True if a `noreply` write ended after an owner had executed an owed delete of its key.
+        ///
+        /// Its client cannot tell a late answer, which leaves nothing owed, from an early one.
+        let mayBeDelivered: Bool
     }
 
     var debts: [Debt] = []
@@ -101,7 +105,8 @@ extension WholeCluster {
         let isAcknowledged = operation.deletes || reply == .done && !operation.hasNoReply
         let debt = SoftAnswerLedger.Debt(
             key: operation.key, began: operation.began, version: operation.requiredVersion,
-            machine: connection.machine, bootID: connection.bootID)
+            machine: connection.machine, bootID: connection.bootID,
+            mayBeDelivered: operation.hasNoReply && isDeleted(after: operation))
         let isOwed = operation.kind != .add && operation.kind != .touch
         for next in later where isOwed && next.key == operation.key { next.floor.raise(to: debt) }
         guard isAcknowledged else {
@@ -118,8 +123,12 @@ extension WholeCluster {
         return true
     }
 
+    private func isDeleted(after operation: ClusterOperation) -> Bool {
+        softAnswers.deletedAt[operation.key] ?? -1 >= operation.began
+    }
+
     private func requireDelete(after operation: ClusterOperation) throws(Finding) {
-        guard softAnswers.deletedAt[operation.key] ?? -1 < operation.began else { return }
+        guard !isDeleted(after: operation) else { return }
         throw Finding(
             "a late answer follows a delete at an owner",
             "\(operation.brief) is answered, and no owner has deleted its key")

@@ -211,10 +211,9 @@ extension WholeCluster {
         RouterRestart.inherit(handover.deletes, at: clock(of: node.index), &process.loops[0].router)
         softAnswers.inherited[[UInt64(node.index), process.bootID]] = handover.softAnswers
         world.coverage.add(.deletesInherited, UInt64(handover.deletes.count))
-        softAnswers.debts += handover.debts.map {
-            SoftAnswerLedger.Debt(
-                key: $0.key, began: $0.began, version: $0.version, machine: node.index,
-                bootID: process.bootID)
+        for var debt in handover.debts {
+            debt.bootID = process.bootID
+            softAnswers.debts.append(debt)
         }
         for connection in handover.connections { process.loops[connection.loop].attach(connection) }
         process.restart.pausedAt = handover.pausedAt
