@@ -102,6 +102,8 @@ extension WholeCluster {
             world.coverage.add(.clockLeaps)
             nodes[index].machine.clock.leap(by: lasting, at: world.now)
             nodes[index].leaps += 1
+            softAnswers.recordLeap(on: index)
+            world.note("the clock of \(nodes[index].name) leaps")
         case .datagramBlock, .blindness, .partition, .oneWayPartition, .isolation,
             .partialPartition, .clog, .loss, .duplication, .reordering, .bitFlip:
             break

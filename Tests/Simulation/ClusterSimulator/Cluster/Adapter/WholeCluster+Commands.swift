@@ -97,6 +97,13 @@ extension WholeCluster {
                 loop.router.refuse(header.identifier, refusal, text: $0, into: &loop.reply.bytes)
             }
         }
+        // A leap of the sender's clock has extended the deadline, which no owner can know. That
+        // fault is excluded if it lets a write outlast its late answer.
+        if frame.isMistimed, world.now > frame.givenUpAt,
+            frame.operations.contains(where: \.isAnsweredSoftly)
+        {
+            return world.note("\(frame.operations[0].brief) is dropped after a clock leap")
+        }
         if header.kind == .backupRead { world.coverage.add(.backupReads) }
         try takeNote(of: frame, header, loop)
         loop.router.beginRequest(

@@ -27,6 +27,10 @@ struct SoftAnswerLedger {
         ///
         /// Its client cannot tell a late answer, which leaves nothing owed, from an early one.
         let mayBeDelivered: Bool
+        /// True if the node's clock has leapt since, so that it overstates the write's age.
+        ///
+        /// The owner may then spare the old value as one that was written later.
+        var isMistimed = false
     }
 
     var debts: [Debt] = []
@@ -36,6 +40,13 @@ struct SoftAnswerLedger {
     var received: [[UInt64]: UInt64] = [:]
     /// The number of soft answers that were given before a restart in place and received after it.
     var inherited: [[UInt64]: UInt64] = [:]
+
+    /// Records that a machine's clock has leapt.
+    mutating func recordLeap(on machine: Int) {
+        for index in debts.indices where debts[index].machine == machine {
+            debts[index].isMistimed = true
+        }
+    }
 }
 
 extension WholeCluster {
@@ -169,6 +180,7 @@ extension WholeCluster {
             // A process that has ended has lost its owed deletes.
             guard let owed = outageLedger(debt.machine, debt.bootID) else { continue }
             let isOwed = owed.contains(hashes[debt.key])
+            guard isOwed || !debt.isMistimed else { continue }
             if isOwed {
                 remaining.append(debt)
             } else {

@@ -212,7 +212,8 @@ extension WholeCluster {
         softAnswers.inherited[[UInt64(node.index), process.bootID]] = handover.softAnswers
         world.coverage.add(.deletesInherited, UInt64(handover.deletes.count))
         for var debt in handover.debts {
-            debt.bootID = process.bootID
+            // The age of an inherited delete starts again, so earlier leaps do not matter.
+            (debt.bootID, debt.isMistimed) = (process.bootID, false)
             softAnswers.debts.append(debt)
         }
         for connection in handover.connections { process.loops[connection.loop].attach(connection) }
