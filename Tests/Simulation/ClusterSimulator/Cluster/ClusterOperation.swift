@@ -72,8 +72,9 @@ final class ClusterOperation {
     var isAnsweredSoftly = false
     /// The write's state when its client gave up; nil if the client has not.
     var abandonment: Abandonment?
-    /// True for a delete that a node sends because it owes it.
-    var isOwed = false
+    /// The machine that sends this delete because it owes it; nil for a client's command.
+    var debtor: Int?
+    var isOwed: Bool { debtor != nil }
     /// True if a copy answered the read while copies of forgotten items were being recalled.
     var mayReadRecalledCopy = false
     /// The bound of the address at which the command was read; 0 if it had none.

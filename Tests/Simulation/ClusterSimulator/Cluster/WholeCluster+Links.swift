@@ -218,7 +218,7 @@ extension WholeCluster {
             let text = Array(payload[header.noteCount...])
             operations =
                 request.connection == .nobody
-                ? [try owedDelete(text)]
+                ? [try owedDelete(text, of: address.machine)]
                 : try self.operations(in: text, request.connection, request.slot, loop)
         } else if header.kind == .request {
             world.coverage.add(.timeQuestions)

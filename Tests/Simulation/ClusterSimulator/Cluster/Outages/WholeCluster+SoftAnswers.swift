@@ -23,7 +23,7 @@ struct SoftAnswerLedger {
         let version: UInt64?
         let machine: Int
         var bootID: UInt64
-        /// True if a `noreply` write ended after an owner had executed an owed delete of its key.
+        /// True if a `noreply` write ended after an owner had executed this node's delete.
         ///
         /// Its client cannot tell a late answer, which leaves nothing owed, from an early one.
         let mayBeDelivered: Bool
@@ -34,8 +34,8 @@ struct SoftAnswerLedger {
     }
 
     var debts: [Debt] = []
-    /// The time at which an owner last executed an owed delete, by key.
-    var deletedAt: [Int: Int64] = [:]
+    /// The time at which an owner last executed an owed delete, by key and sending machine.
+    var deletedAt: [Int: [Int: Int64]] = [:]
     /// The number of soft answers that clients have received, by machine and boot ID.
     var received: [[UInt64]: UInt64] = [:]
     /// The number of soft answers that were given before a restart in place and received after it.
@@ -51,7 +51,9 @@ struct SoftAnswerLedger {
 
 extension WholeCluster {
     /// Returns the operation for a request that no client sent, which must be an owed delete.
-    mutating func owedDelete(_ payload: [UInt8]) throws(Finding) -> ClusterOperation {
+    mutating func owedDelete(
+        _ payload: [UInt8], of machine: Int
+    ) throws(Finding) -> ClusterOperation {
         let text = String(decoding: payload, as: UTF8.self)
         let words = text.dropLast().split(separator: " ")
         guard words.count > 1, words[0] == "md",
@@ -65,7 +67,7 @@ extension WholeCluster {
             number: operations, kind: words.count > 2 ? .cas : .metaDelete, key: key,
             isQuiet: false,
             text: text, began: world.now, floor: ledger.floor(key))
-        delete.isOwed = true
+        delete.debtor = machine
         return delete
     }
 
@@ -77,8 +79,8 @@ extension WholeCluster {
             throw Finding(
                 "a write with a soft answer is not executed afterwards", operation.brief)
         }
-        guard operation.isOwed else { return }
-        softAnswers.deletedAt[operation.key] = world.now
+        guard let debtor = operation.debtor else { return }
+        softAnswers.deletedAt[operation.key, default: [:]][debtor] = world.now
         guard let before = execution.before else { return }
         world.coverage.add(execution.after == nil ? .oldValuesDeleted : .newValuesSpared)
         let flags = operation.sent.command.meta
@@ -114,10 +116,11 @@ extension WholeCluster {
         (operation.isAnswered, operation.isAnsweredSoftly) = (true, true)
         // A `noreply` write is told nothing either way, whereas a quiet one is told if it fails.
         let isAcknowledged = operation.deletes || reply == .done && !operation.hasNoReply
+        let deletedAt = softAnswers.deletedAt[operation.key]?[connection.machine]
         let debt = SoftAnswerLedger.Debt(
             key: operation.key, began: operation.began, version: operation.requiredVersion,
             machine: connection.machine, bootID: connection.bootID,
-            mayBeDelivered: operation.hasNoReply && isDeleted(after: operation))
+            mayBeDelivered: operation.hasNoReply && deletedAt ?? -1 >= operation.began)
         let isOwed = operation.kind != .add && operation.kind != .touch
         for next in later where isOwed && next.key == operation.key { next.floor.raise(to: debt) }
         guard isAcknowledged else {
@@ -134,12 +137,9 @@ extension WholeCluster {
         return true
     }
 
-    private func isDeleted(after operation: ClusterOperation) -> Bool {
-        softAnswers.deletedAt[operation.key] ?? -1 >= operation.began
-    }
-
     private func requireDelete(after operation: ClusterOperation) throws(Finding) {
-        guard !isDeleted(after: operation) else { return }
+        let deletedAt = softAnswers.deletedAt[operation.key]?.values.max()
+        guard deletedAt ?? -1 < operation.began else { return }
         throw Finding(
             "a late answer follows a delete at an owner",
             "\(operation.brief) is answered, and no owner has deleted its key")
