@@ -146,7 +146,9 @@ extension ClusterRouter {
     }
 
     /// Updates ``isCareful``.
-    mutating func reviewCare() { isCareful = hasDeferred || hasBackups || values.isForced }
+    mutating func reviewCare() {
+        isCareful = hasDeferred || hasBackups || !backups.awaited.isEmpty || values.isForced
+    }
 
     /// Executes a command that may have to wait, or returns nil if it is an ordinary one.
     @usableFromInline @inline(never)

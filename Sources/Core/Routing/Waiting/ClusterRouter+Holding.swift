@@ -29,6 +29,8 @@ extension ClusterRouter {
         }
         if !needs.changes.isEmpty {
             backups.expect(needs.changes, for: ticket, host, at: now.instant)
+            // Another loop may have turned backups on in the shards before this one has the table.
+            reviewCare()
         }
         if !needs.gaps.isEmpty { awaitValues(needs.gaps, of: reply, ticket) }
     }
