@@ -177,6 +177,13 @@ import Testing
         #expect(!FollowProposal(learned(whole), whole, view(5)).listsOtherServers)
     }
 
+    /// A shorter list fits nearly as well, and a proposal that alternates with it is never adopted.
+    @Test(arguments: [GeneratedClient.Library.pylibmc, .gomemcache, .dskit], [5, 8, 16, 20])
+    func oneNodeShowsTheLengthOfTheList(library: GeneratedClient.Library, length: Int) {
+        let client = GeneratedClient(library, servers: (0..<length).map { $0 == 3 ? 0 : -1 - $0 })
+        #expect(learned(keys([client], each: 500 * length)).rules == [client.rule])
+    }
+
     /// Regular keys fill the buckets of weak and of linear hashes unevenly, whoever sends them.
     @Test(arguments: [40, 256, 1_110, 1_250])
     func regularKeysAtOneNodeGiveNoRule(count: Int) {

@@ -16,6 +16,8 @@ struct RuleSearch {
     static let serverLimit = 64
     /// The number of keys on which the roughly 440 rules with few buckets compete.
     private static let screenedKeys = 256
+    /// The number of expected keys of which chance leaves under a quarter once in 10,000 tries.
+    private static let leastMissingKeys = 16
 
     private static let rings: [ClientHash] = [.crc32, .oaat, .md5, .fnv1a32, .fnv1a64]
     private static let counted: [ClientHash] = [
@@ -160,7 +162,7 @@ struct RuleSearch {
         }.map { rule(hash, buckets: $0) }
     }
 
-    /// Returns the first of the rules that best separate real keys from look-alikes.
+    /// Returns the rule that best separates real keys from look-alikes.
     private func mostSelective(
         _ rules: [ClientRule], _ selectivity: inout Selectivity
     ) -> RuleCandidate? {
@@ -169,9 +171,37 @@ struct RuleSearch {
         // With few keys, a multiple of the true number of buckets can look better by chance.
         let needed =
             tested.map { $0.finding.contrast * (1 - 1.5 / $0.finding.deviations) }.max() ?? 0
-        return tested.first { $0.finding.contrast >= needed - 0.02 }.map {
-            // A normal deviation of z has a likelihood ratio of e^(z^2 / 2).
-            RuleCandidate($0.rule, bits: 0.72 * $0.finding.deviations * $0.finding.deviations)
+        guard var best = tested.first(where: { $0.finding.contrast >= needed - 0.02 }) else {
+            return nil
         }
+        // A divisor of a long list's length is within that margin, but fits twice the look-alikes.
+        for other in tested where other.rule.hash == best.rule.hash && !other.rule.isRingLike {
+            guard case .modulo(let count) = best.rule.reduction,
+                Int(other.rule.bucketCount).isMultiple(of: count),
+                1 - other.finding.contrast < 0.75 * (1 - best.finding.contrast)
+            else { continue }
+            best = other
+        }
+        // A normal deviation of z has a likelihood ratio of e^(z^2 / 2).
+        let bits = 0.72 * best.finding.deviations * best.finding.deviations
+        return RuleCandidate(withTrailingServers(best.rule), bits: bits)
+    }
+
+    /// Adds the other servers at the end of the list to a jump rule.
+    ///
+    /// Bucket n takes 1/n of every earlier bucket's keys. If hardly any of those arrive, the
+    /// clients send them to another server.
+    private func withTrailingServers(_ best: ClientRule) -> ClientRule {
+        guard case .jump(var count) = best.reduction else { return best }
+        let keys = group.listedKeys
+        while count < Self.serverLimit {
+            let expected = keys.count / (count + 1)
+            let arrived = rule(best.hash, buckets: count + 1).buckets(of: keys).count {
+                $0 == count
+            }
+            guard expected >= Self.leastMissingKeys, arrived * 4 < expected else { break }
+            count += 1
+        }
+        return rule(best.hash, buckets: count)
     }
 }
