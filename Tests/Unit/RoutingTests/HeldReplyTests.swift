@@ -124,6 +124,17 @@ import Testing
         #expect(bench.deliver(client) == "STORED\r\n")
     }
 
+    /// Another loop's mail can arrive before this loop has backups, or after it has given them up.
+    @Test func mailAboutBackupsDoesNotKeepALoopWithoutThemAwake() throws {
+        let bench = try Bench(members: 2)
+        let (key, client) = (try bench.key(of: 0), bench.connect())
+        bench.host.lend(key, at: bench.now)
+        _ = bench.withCommand(set(key)) { bench.submit($0, of: client) }
+        bench.router.handleMail(.backups)
+        bench.turn()
+        #expect(bench.router.isCareful && bench.waitMilliseconds(longest: 100) > 0)
+    }
+
     // MARK: Flash
 
     @Test(arguments: [false, true])

@@ -76,7 +76,8 @@ struct LoopBackups {
 
     /// Makes this loop send and release whatever is due.
     mutating func wake() {
-        stream.isDue = true
+        // Without a plan nothing is sent, so the stream would stay due.
+        stream.isDue = plan != nil
         awaited.isDue = true
     }
 

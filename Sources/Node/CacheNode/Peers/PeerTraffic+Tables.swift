@@ -71,8 +71,9 @@ extension PeerTraffic {
 
     /// Does the router's periodic work for backups, and updates their counters.
     func tendBackups(_ clients: borrowing LoopClients, _ router: inout ClusterRouter) {
-        guard router.hasBackups else { return }
+        let hadBackups = router.hasBackups
         router.tendBackups()
+        guard hadBackups else { return }
         var (sent, stored) = (UInt64(0), UInt64(0))
         shards.forEach(of: number, among: shared.configuration.threads) {
             sent &+= $0.backups.source.itemCount
