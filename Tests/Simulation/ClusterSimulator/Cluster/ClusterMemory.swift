@@ -78,6 +78,8 @@ struct ClusterArrival {
     var isAbandoned = false
     /// The oldest epoch in which the target minted versions for items sent under a newer table.
     var laggingEpoch = UInt64.max
+    /// The outdated items that the target had when the hand-off began, by key.
+    var outdated: [Int: StoredValue] = [:]
     /// The keys evicted during the hand-off.
     var evicted: Set<Int> = []
     /// The items that had arrived by the source's final message, by key.

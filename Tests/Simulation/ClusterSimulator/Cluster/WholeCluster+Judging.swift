@@ -51,6 +51,7 @@ extension WholeCluster {
             return true
         }
         guard !served.isEmpty else { return }
+        try judgeShards(of: nodes[index])
         for node in nodes where node.index != index {
             guard let process = node.process else { continue }
             let now = clock(of: node.index)
@@ -69,6 +70,18 @@ extension WholeCluster {
                         + " \(node.name) by table \(gate.table.epoch) serve key-\(key)")
             }
         }
+    }
+
+    /// Checks that a node may serve the arcs of a table only once its shards use that epoch.
+    ///
+    /// A write would otherwise get a lower version than those of the arc's previous owner.
+    private func judgeShards(of node: ClusterNode) throws(Finding) {
+        guard let process = node.process,
+            let shard = process.shards.first(where: { $0.epoch < process.lease.settled })
+        else { return }
+        throw Finding(
+            "new arcs wait for the shards",
+            "\(node.name) serves table \(process.lease.settled) in epoch \(shard.epoch)")
     }
 
     /// Returns, for each key, whether the loop has a pending request for it.

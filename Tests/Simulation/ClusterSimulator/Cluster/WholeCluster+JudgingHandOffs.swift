@@ -41,6 +41,12 @@ extension WholeCluster {
         guard let coming else { return }
         if process.arrival?.handOff.id ?? 0 < coming.id {
             process.arrival = ClusterArrival(handOff: coming)
+            for key in keys.indices {
+                guard let item = stored(key, in: process, at: clock(of: index)),
+                    ledger.isOutdated(key, item)
+                else { continue }
+                process.arrival?.outdated[key] = item
+            }
         } else if process.arrival?.handOff.id == coming.id {
             process.arrival?.handOff = coming
             // The source is several tables ahead and has already sent its final message.
@@ -74,6 +80,23 @@ extension WholeCluster {
         noteTokens(of: arrival.handOff)
         try judgeKeptItems(of: arrival, process, loop)
         try judgeDelivery(process, loop)
+        try judgePurge(before: arrival, process, loop)
+    }
+
+    /// Checks that a target no longer has the outdated items that it had in the arcs.
+    private func judgePurge(
+        before arrival: ClusterArrival, _ process: ClusterProcess, _ loop: ClusterLoop
+    ) throws(Finding) {
+        let arcs = arcSet(of: arrival.handOff)
+        // A purge spares backups.
+        for (key, bytes) in keys.enumerated() where !ledger.wasChosen[key] {
+            guard let item = arrival.outdated[key], arcs.contains(bytes.span.bytes, hashes[key]),
+                stored(key, in: process, at: loop.clock) == item, ledger.latest(key) != item
+            else { continue }
+            throw Finding(
+                "a target removes its old items",
+                "m\(loop.address.machine) still has \(item) as key-\(key)")
+        }
     }
 
     /// Checks that the table that ends an abandoned hand-off invalidates every item it delivered.

@@ -289,6 +289,7 @@ extension WholeCluster {
             return try judgeAcceptance(ofBackup: frame, answer: answer, loop)
         }
         if frame.link.guest != nil { try judgeLease(in: answer, loop) }
+        if frame.header.kind == .coherence { try judgeGrant(in: answer, to: frame.node, loop) }
         guard frame.header.kind == .handOff else { return count(frame, answer: answer, loop) }
         world.coverage.add(.handOffMessages)
         let verdict = HandOffHeader(answer.span.bytes)

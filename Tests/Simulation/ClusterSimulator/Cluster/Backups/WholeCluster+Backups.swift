@@ -6,6 +6,7 @@
 // - It accepts only messages of a backup in its table, and has no copy that counts as a backup.
 // - It takes over when the owner loses its items, and a backup that was interrupted starts empty.
 // - A command on a chosen key gets no soft answer, and no miss that no node has found.
+import Coherence
 import ControlPlane
 import DataPlane
 import Placement
@@ -110,7 +111,7 @@ extension WholeCluster {
         }
         for node in nodes {
             guard let process = node.process else { continue }
-            try judgeReadableBackup(of: operation.key, on: node, process)
+            try judgeReadableBackup(of: operation.key, on: node)
             try judgeCopy(ofChosen: operation.key, on: node, process)
             if reply == .done {
                 try judgeConfirmation(of: operation, on: node, process)
@@ -118,23 +119,27 @@ extension WholeCluster {
         }
     }
 
-    private func judgeReadableBackup(
-        of key: Int, on node: ClusterNode, _ process: ClusterProcess
-    ) throws(Finding) {
-        let (bytes, now) = (keys[key], clock(of: node.index))
-        guard let loop = process.loops.min(by: { $0.router.epoch < $1.router.epoch }),
-            var gate = loop.gate
-        else { return }
-        gate.begin(lease(of: process), at: now)
-        guard let bound = gate.backupBound(bytes.span.bytes, hashes[key]),
-            let item = loop.shard(of: hashes[key]).peek(
-                bytes, notBefore: bound,
-                at: ClockReading(instant: now, unixSeconds: 1_800_000_000)),
+    private func judgeReadableBackup(of key: Int, on node: ClusterNode) throws(Finding) {
+        guard case (let item?, let epoch)? = readAsBackup(key, on: node),
             ledger.isOutdated(key, item)
         else { return }
         throw Finding(
             "a backup node has no outdated value",
-            "\(node.name) has \(item) as key-\(key) under table \(gate.table.epoch)")
+            "\(node.name) has \(item) as key-\(key) under table \(epoch)")
+    }
+
+    /// Returns a node's answer to a read as the key's backup node, or nil if it would refuse.
+    func readAsBackup(_ key: Int, on node: ClusterNode) -> (item: StoredValue?, epoch: UInt64)? {
+        let (bytes, now) = (keys[key], clock(of: node.index))
+        guard let process = node.process,
+            let loop = process.loops.min(by: { $0.router.epoch < $1.router.epoch }),
+            var gate = loop.gate
+        else { return nil }
+        gate.begin(lease(of: process), at: now)
+        guard let bound = gate.backupBound(bytes.span.bytes, hashes[key]) else { return nil }
+        let item = loop.shard(of: hashes[key]).peek(
+            bytes, notBefore: bound, at: ClockReading(instant: now, unixSeconds: 1_800_000_000))
+        return (item, gate.table.epoch)
     }
 
     /// Checks that a backup node has no copy at or above its bound, even while the key moves.
@@ -153,6 +158,17 @@ extension WholeCluster {
         throw Finding(
             "no copy counts as a backup",
             "\(node.name) has a copy of key-\(key) from epoch \(version.epoch)")
+    }
+
+    /// Checks that an owner gives no copy of a key to one of its backup nodes.
+    func judgeGrant(in answer: [UInt8], to holder: NodeID, _ loop: ClusterLoop) throws(Finding) {
+        guard backups.isUsed, case .copy(let copy)? = try? CoherenceMessage(protobuf: answer).body,
+            copy.item != nil, let key = keys.firstIndex(of: copy.key), let table = loop.gate?.table,
+            table.backup(of: copy.key.span.bytes, hashes[key])?.role(of: holder) != nil
+        else { return }
+        throw Finding(
+            "no copy counts as a backup",
+            "m\(loop.address.machine) gives a copy of key-\(key) to its backup node")
     }
 
     /// Checks that a node confirms a message only if its newest table has the message's backup.
@@ -219,6 +235,7 @@ extension WholeCluster {
         }
         if before.topology.hasBackupRoles, let old {
             try judgePlannedChange(of: key, withRoles: old.roles, from: before, to: after)
+            try judgeDrain(of: key, at: old, from: before.topology, to: after.topology)
         }
         let owner = before.topology.members[Int(before.route(bytes.span.bytes, hash).owner)]
         let next = after.topology.members[Int(after.route(bytes.span.bytes, hash).owner)]
@@ -273,6 +290,26 @@ extension WholeCluster {
         throw Finding(
             "no planned event lowers the protection",
             "table \(after.epoch) \(isEarly ? "switches" : "crosses") without a copy of key-\(key)")
+    }
+
+    /// Checks that a drain does not end while its node has one of a key's only two whole copies.
+    private func judgeDrain(
+        of key: Int, at place: BackupPlace, from before: Topology, to after: Topology
+    ) throws(Finding) {
+        let staying = after.members.count {
+            $0.weight > 0 && !before.leavingMembers.contains($0.id)
+        }
+        guard settings.movesItems, staying > 1, let sender = place.sender else { return }
+        let holders = [before.members[sender].id] + place.roles.filter(\.isWhole).map(\.node)
+        let drained = before.members.first { member in
+            member.weight > 0 && holders.contains(member.id)
+                && after.lists(member.id, bootID: member.bootID)
+                && after.members.contains { $0.id == member.id && $0.weight == 0 }
+        }
+        guard holders.count == 2, let drained else { return }
+        throw Finding(
+            "no planned event lowers the protection",
+            "table \(after.epoch) ends the drain of \(drained.name) without a copy of key-\(key)")
     }
 
     /// Sometimes breaks a link behind a backup message, which then arrives after its successors.

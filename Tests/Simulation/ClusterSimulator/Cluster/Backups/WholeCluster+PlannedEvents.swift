@@ -30,7 +30,9 @@ extension WholeCluster {
         let last = (topologies.keys.max() ?? 0) + UInt64(backups.random.below(24))
         let end = world.now + backups.random.within(0...4_000_000_000)
         while topologies[last] == nil, world.now < end, subject.process != nil {
-            try judgeTwoCopies(of: values, restarting: event == .restartInPlace ? subject : nil)
+            let restarting = event == .restartInPlace ? subject : nil
+            try judgeTwoCopies(of: values, restarting: restarting)
+            for node in nodes where node !== restarting { try judgeReads(of: values, on: node) }
             try use(&values, through: entries)
         }
         // A returning node may not be a voter again yet.
@@ -84,6 +86,16 @@ extension WholeCluster {
             try expect(key, toBe: values[key], at: entries[0])
         }
         try run(until: world.now + backups.random.within(0...10_000_000))
+    }
+
+    /// Checks that a node has every value for which it would answer a read as the backup node.
+    private func judgeReads(of values: [Int: String], on node: ClusterNode) throws(Finding) {
+        for key in values.keys.sorted() {
+            guard let read = readAsBackup(key, on: node), read.item == nil else { continue }
+            throw Finding(
+                "a backup node answers only once it has the items",
+                "key-\(key) would miss at \(node.name) under table \(read.epoch)")
+        }
     }
 
     /// Checks that two nodes store each value; one that is `restarting` may not have loaded it.
