@@ -181,7 +181,10 @@ import Testing
     @Test(arguments: [GeneratedClient.Library.pylibmc, .gomemcache, .dskit], [5, 8, 16, 20])
     func oneNodeShowsTheLengthOfTheList(library: GeneratedClient.Library, length: Int) {
         let client = GeneratedClient(library, servers: (0..<length).map { $0 == 3 ? 0 : -1 - $0 })
-        #expect(learned(keys([client], each: 500 * length)).rules == [client.rule])
+        let arrived = keys([client], each: 500 * length)
+        #expect(learned(arrived).rules == [client.rule])
+        let strays = (0..<50).map { SampledKey(client.key(500 * length + $0), at: NodeID(0)) }
+        #expect(learned(arrived + strays).rules == [client.rule])
     }
 
     /// Regular keys fill the buckets of weak and of linear hashes unevenly, whoever sends them.

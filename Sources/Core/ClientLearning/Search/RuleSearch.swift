@@ -178,7 +178,7 @@ struct RuleSearch {
         for other in tested where other.rule.hash == best.rule.hash && !other.rule.isRingLike {
             guard case .modulo(let count) = best.rule.reduction,
                 Int(other.rule.bucketCount).isMultiple(of: count),
-                1 - other.finding.contrast < 0.75 * (1 - best.finding.contrast)
+                other.finding.baseline < 0.75 * best.finding.baseline
             else { continue }
             best = other
         }

@@ -15,6 +15,8 @@ struct Selectivity {
         var contrast = 0.0
         /// The contrast in standard deviations.
         var deviations = 0.0
+        /// The look-alikes' mean: for a rule with few buckets, their share in the filled ones.
+        var baseline = 0.0
     }
 
     /// The deviations that identify a rule without other evidence.
@@ -136,7 +138,7 @@ struct Selectivity {
         let difference = high - low
         return Finding(
             contrast: difference / max(1, high),
-            deviations: difference / variance.squareRoot())
+            deviations: difference / variance.squareRoot(), baseline: low)
     }
 
     /// Returns the number of keys that makes a bucket count as filled; stray keys stay below it.
