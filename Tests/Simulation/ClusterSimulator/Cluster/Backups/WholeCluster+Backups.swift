@@ -306,7 +306,9 @@ extension WholeCluster {
                 && after.lists(member.id, bootID: member.bootID)
                 && after.members.contains { $0.id == member.id && $0.weight == 0 }
         }
-        guard holders.count == 2, let drained else { return }
+        // An owner falls back on a draining node if its other backup node has stalled.
+        guard holders.count == 2, let drained, before.backup(of: holders[0])?.node != drained.id
+        else { return }
         throw Finding(
             "no planned event lowers the protection",
             "table \(after.epoch) ends the drain of \(drained.name) without a copy of key-\(key)")
