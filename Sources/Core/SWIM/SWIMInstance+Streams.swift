@@ -80,7 +80,7 @@ extension SWIMInstance {
     ///
     /// Otherwise a member that cannot send, for example because DNS fails or a firewall drops its
     /// packets, would accuse all the others again and again. This does not apply with only two
-    /// members, since neither can tell which is at fault.
+    /// regular members, since neither can tell which is at fault.
     func isAccusationWithheld(_ member: Member) -> Bool {
         unheardProbes > 0 && member.status == .suspect && member.accusers == [id]
     }
