@@ -16,7 +16,7 @@ struct RuleSearch {
     static let serverLimit = 64
     /// The number of keys on which the roughly 440 rules with few buckets compete.
     private static let screenedKeys = 256
-    /// The number of expected keys of which chance leaves under a quarter once in 10,000 tries.
+    /// The number of keys that a bucket must expect before their absence counts as evidence.
     private static let leastMissingKeys = 16
 
     private static let rings: [ClientHash] = [.crc32, .oaat, .md5, .fnv1a32, .fnv1a64]
