@@ -80,9 +80,11 @@ quick_server_tests() {
 # swift_tests NAME ARGUMENT...: runs Swift tests, and shows the end of each suite and all that has failed.
 swift_tests() {
     announce "Swift tests: $1"
-    "$binaries/kilnPackageTests.xctest" --testing-library swift-testing --xunit-output "$results/$1.xml" "${@:2}" 2>&1 |
+    # The runner colours even a pipe if TERM is set, and the patterns would then match nothing.
+    NO_COLOR=1 "$binaries/kilnPackageTests.xctest" --testing-library swift-testing --xunit-output "$results/$1.xml" "${@:2}" 2>&1 |
         tee "$results/$1.txt" | grep --text --line-buffered -e '^✔ Suite' -e '^✔ Test run with' -e '^✘' -e '^↳'
-    local status=${PIPESTATUS[0]}
+    local status=${PIPESTATUS[0]} unmatched=${PIPESTATUS[2]}
+    if ((status == 0 && unmatched)); then fail "the output in $results/$1.txt has an unknown format"; fi
     # A crash leaves no results, only its last words.
     if ((status > 1)); then tail -n 20 "$results/$1.txt" | tee -a "$failures"; fi
     count "$status" "$results/$1.xml"
