@@ -134,12 +134,16 @@ struct TestNodes: CustomTestStringConvertible {
     mutating func run(milliseconds: Int) {
         for _ in 0..<milliseconds {
             now = now.advanced(by: .milliseconds(1))
-            let due = mail.filter { $0.due <= now }
-            mail.removeAll { $0.due <= now }
-            for letter in due { deliver(letter) }
-            let done = installations.filter { $0.due <= now }
-            installations.removeAll { $0.due <= now }
-            for (_, name, news) in done { install(news, on: name) }
+            if !mail.isEmpty {
+                let due = mail.filter { $0.due <= now }
+                mail.removeAll { $0.due <= now }
+                for letter in due { deliver(letter) }
+            }
+            if !installations.isEmpty {
+                let done = installations.filter { $0.due <= now }
+                installations.removeAll { $0.due <= now }
+                for (_, name, news) in done { install(news, on: name) }
+            }
             guard now.nanoseconds / Self.millisecond % 10 == 0 else { continue }
             for name in nodes.keys.sorted() { step(.tick, on: name) }
         }

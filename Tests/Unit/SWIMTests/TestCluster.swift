@@ -15,6 +15,8 @@ struct TestCluster {
         var events: [(at: Instant, effect: SWIMInstance.Effect)] = []
         /// The highest claim seen of each other member: it never falls.
         var claims: [NodeID: UInt64] = [:]
+        /// The members when `claims` was last checked; most inputs change none.
+        var checkedMembers: [SWIMInstance.Member] = []
     }
 
     struct Packet {
@@ -202,7 +204,10 @@ struct TestCluster {
 
     /// Incarnations never fall in anybody's view, as long as the member is remembered.
     private mutating func checkClaims(of index: Int) {
-        for member in nodes[index].instance.members {
+        let members = nodes[index].instance.members
+        guard members != nodes[index].checkedMembers else { return }
+        nodes[index].checkedMembers = members
+        for member in members {
             let claim = nodes[index].claims[member.id] ?? 0
             #expect(member.incarnation >= claim, "\(member.id) fell from \(claim)")
             nodes[index].claims[member.id] = member.incarnation

@@ -66,7 +66,12 @@ struct ModelRun: ~Copyable {
     var flushes: [(prefix: [UInt8], minVersion: Version)] = []
     var vanished = 0
     var refused = 0
-    let pattern: [UInt8]
+    let pattern = ModelRun.randomBytes
+
+    private static let randomBytes: [UInt8] = {
+        var bytes = SeededGenerator(seed: 1)
+        return (0..<(1 << 20)).map { _ in UInt8(truncatingIfNeeded: bytes.next()) }
+    }()
 
     init(_ plan: ModelPlan, seed: UInt64) {
         self.plan = plan
@@ -78,8 +83,6 @@ struct ModelRun: ~Copyable {
             isLasting: plan.isLasting)
         store = pool.makeStore(
             itemSizeLimit: plan.itemSizeLimit, evicts: plan.evicts, secret: seed)
-        var bytes = SeededGenerator(seed: 1)
-        pattern = (0..<(1 << 20)).map { _ in UInt8(truncatingIfNeeded: bytes.next()) }
         for key in 0..<plan.keys {
             let length = 4 + Int(random.next() % 40) + (key % 97 == 0 ? 200 : 0)
             keys.append(Array("\(key)".utf8) + Array(repeating: 0x6B, count: length))

@@ -37,7 +37,10 @@ private struct CodeScanner {
     }
 
     private func starts(with text: StaticString, at offset: Int = 0) -> Bool {
-        text.withUTF8Buffer { bytes.dropFirst(position + offset).starts(with: $0) }
+        // Generic code is slow without optimisation, and the first byte decides most calls.
+        let start = position + offset
+        guard start < bytes.count, bytes[start] == text.utf8Start.pointee else { return false }
+        return text.withUTF8Buffer { bytes[start...].starts(with: $0) }
     }
 
     /// The number of `#` before a literal that starts here, or nil where none starts.

@@ -55,7 +55,7 @@ enum Modules {
     /// The modules that `file` imports, with their line numbers, counted from 1.
     static func imports(of file: SourceFile) -> [(line: Int, module: String)] {
         var imports: [(line: Int, module: String)] = []
-        for (index, line) in file.codeLines.enumerated() {
+        for (index, line) in file.codeLines.enumerated() where line.containsBytes(of: "import") {
             let words = line.split { $0 == " " || $0 == ";" }.map(String.init)
             guard let position = words.firstIndex(of: "import"), position + 1 < words.count else {
                 continue

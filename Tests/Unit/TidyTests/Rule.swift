@@ -115,7 +115,7 @@ extension Rule {
             if containsWord("SystemRandomNumberGenerator", in: line) {
                 return "\(module) is pure and uses the system's random numbers"
             }
-            let call = calls.first { line.contains($0) && !line.contains("using:") }
+            let call = calls.first { line.containsBytes(of: $0) && !line.contains("using:") }
             return call.map { "\(module) is pure: \($0)) needs `using:` on the same line" }
         }
     }
@@ -132,7 +132,9 @@ extension Rule {
         guard file.isSwift, let module = file.module else { return [] }
         let escapes = ["@unchecked Sendable", "nonisolated(unsafe)"]
         return findings(file.codeLines) { line, index in
-            guard let escape = escapes.first(where: { line.contains($0) }) else { return nil }
+            guard let escape = escapes.first(where: { line.containsBytes(of: $0) }) else {
+                return nil
+            }
             guard Modules.haveThreads.contains(module) else {
                 return "\(escape) in a module without threads of its own"
             }
@@ -176,7 +178,7 @@ extension Rule {
             ("inout Bool?", "give the three states an enum"),
         ]
         return findings(file.codeLines) { line in
-            forms.first { line.contains($0.0) }.map { "\($0.0): \($0.1)" }
+            forms.first { line.containsBytes(of: $0.0) }.map { "\($0.0): \($0.1)" }
         }
     }
 
@@ -215,7 +217,9 @@ extension Rule {
     private static func outsideViolations(_ file: SourceFile) -> Findings {
         let places = [".." + "/shared", "/wo" + "rk/"]
         return findings(file.lines) { line in
-            places.first { line.contains($0) }.map { "refers to \($0), outside the repository" }
+            places.first { line.containsBytes(of: $0) }.map {
+                "refers to \($0), outside the repository"
+            }
         }
     }
 
@@ -235,7 +239,8 @@ extension Rule {
 
     /// Returns true if `line` contains `word` as a whole name, and not as part of a longer one.
     static func containsWord(_ word: String, in line: String) -> Bool {
-        line.ranges(of: word).contains { range in
+        guard line.containsBytes(of: word) else { return false }
+        return line.ranges(of: word).contains { range in
             let before = line[..<range.lowerBound].last
             let after = line[range.upperBound...].first
             let endsOpen = word.last.map { !isNamePart($0) } ?? true
