@@ -29,7 +29,7 @@ demo:  ## run a three-node demo that copies a hot key, kills a node and reads fr
 test:  ## build every part and test it quickly; ends with "N passed, N failed, N skipped"
 	scripts/test
 
-test-full:  ## run the other tests of CI, as root; PART=standalone, clusters, tools or simulator runs one part
+test-full:  ## run the other tests of CI, as root; PART=optimised, standalone, clusters, tools or simulator runs one part
 	scripts/test-full $(PART)
 
 test-stress:  ## run the server tests of `make test` ten times beside two busy loops

@@ -28,15 +28,20 @@ let optimised: [SwiftSetting] =
     Context.environment["KILN_TEST_BUILD"] == nil
     ? [] : [.unsafeFlags(["-Xfrontend", "-O", "-Xfrontend", "-enable-default-cmo"])]
 
+/// Modules outside Sources/Core stay unoptimised with `scripts/build-tests --quick`.
+let optimisedUnlessQuick: [SwiftSetting] =
+    Context.environment["KILN_TEST_BUILD"] == "quick" ? [] : optimised
+
 let logging = Target.Dependency.product(name: "Logging", package: "swift-log")
 let argumentParser = Target.Dependency.product(
     name: "ArgumentParser", package: "swift-argument-parser")
 
 /// Returns a module in a folder of Sources.
 func module(
-    _ path: String, _ dependencies: [Target.Dependency] = [], settings: [SwiftSetting] = optimised
+    _ path: String, _ dependencies: [Target.Dependency] = [], settings: [SwiftSetting]? = nil
 ) -> Target {
-    .target(
+    let settings = settings ?? (path.hasPrefix("Core/") ? optimised : optimisedUnlessQuick)
+    return .target(
         name: String(path.drop { $0 != "/" }.dropFirst()), dependencies: dependencies,
         path: "Sources/\(path)", swiftSettings: strict + settings)
 }
@@ -131,7 +136,7 @@ let package = Package(
                 "Primitives", "Storage", "Placement", "SWIM", "Raft", "Coherence", "ControlPlane",
                 "MemcacheProtocol", "Routing", "TLS", "TextFiles", "Handover", "CLinux", "COpenSSL",
                 logging,
-            ], settings: optimised + switched),
+            ], settings: optimisedUnlessQuick + switched),
         module("Tools/ToolClient", ["Primitives", "MemcacheProtocol", "TLS", "CLinux"]),
         // Rank 6
         module(
@@ -149,7 +154,7 @@ let package = Package(
                 "Primitives", "MemcacheProtocol", "Storage", "HotKeys", "Placement", "SWIM", "Raft",
                 "Coherence", "ControlPlane", "ClientLearning", "Routing", "TLS", "NodeTransport",
                 "CLinux", logging,
-            ], settings: optimised + switched),
+            ], settings: optimisedUnlessQuick + switched),
         module(
             "Node/NodeMemory",
             ["Primitives", "Storage", "NearRegion", "NodeTransport", "CLinux", logging]),

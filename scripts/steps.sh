@@ -120,13 +120,13 @@ prepare_namespaces() {
     echo "This system allows no user namespaces, so the tests that need one are skipped. Root can run them."
 }
 
-# build_for_tests PACKAGES: installs a set of packages (scripts/setup), and builds. Ends the run if that fails.
+# build_for_tests PACKAGES [--quick]: installs a set of packages (scripts/setup), and builds. Ends the run if that fails.
 build_for_tests() {
     step "install Debian packages" scripts/setup "$1" debian || finish
     # Installing the rest mostly waits for the network, so it runs beside the build.
     scripts/setup "$1" >"$results/setup.txt" 2>&1 &
     local installing=$!
-    step "build; the first time, this takes most of the run" scripts/build-tests
+    step "build; the first time, this takes most of the run" scripts/build-tests "${@:2}"
     step "install Python packages" wait "$installing"
     cat "$results/setup.txt"
     if ((failed > 0)); then finish; fi

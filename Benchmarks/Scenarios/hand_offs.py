@@ -7,7 +7,7 @@ At each point whoever comes there first ends: the source, the target or the lead
 owner for every key, and finish or call off the hand-off by themselves; then the dead node comes back, and the hand-offs that
 this makes lead to the next point. Three deaths to a cluster: a node that dies often is kept out for longer each time.
 
-Only a build for tests ends itself: name it with --ours, `.build-tests/release/kiln` after `make test`.
+Only a build for tests ends itself: name it with --ours, `.build-tests/release/kiln` after `scripts/build-tests`.
 """
 
 import statistics
