@@ -121,15 +121,22 @@ prepare_namespaces() {
 }
 
 # build_for_tests PACKAGES [--quick]: installs a set of packages (scripts/setup), and builds. Ends the run if that fails.
+# With `lint=yes` before the call it also lints, using the cores that the build leaves idle.
 build_for_tests() {
     step "install Debian packages" scripts/setup "$1" debian || finish
     # Installing the rest mostly waits for the network, so it runs beside the build.
     scripts/setup "$1" >"$results/setup.txt" 2>&1 &
-    local installing=$!
+    local installing=$! linting=""
+    if [[ ${lint:-} == yes ]]; then
+        { tail --pid="$installing" -f /dev/null && nice -n 19 scripts/lint; } >"$results/lint.txt" 2>&1 &
+        linting=$!
+    fi
     step "build; the first time, this takes most of the run" scripts/build-tests "${@:2}"
     step "install Python packages" wait "$installing"
     cat "$results/setup.txt"
-    if ((failed > 0)); then finish; fi
+    local fatal=$failed
+    if [[ -n $linting ]]; then step "lint" wait "$linting" || cat "$results/lint.txt"; fi
+    if ((fatal > 0)); then finish; fi
 }
 
 finish() {
