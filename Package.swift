@@ -28,7 +28,7 @@ let optimised: [SwiftSetting] =
     Context.environment["KILN_TEST_BUILD"] == nil
     ? [] : [.unsafeFlags(["-Xfrontend", "-O", "-Xfrontend", "-enable-default-cmo"])]
 
-/// Modules outside Sources/Core stay unoptimised with `scripts/build-tests --quick`.
+/// The node and the tools stay unoptimised with `scripts/build-tests --quick`.
 let optimisedUnlessQuick: [SwiftSetting] =
     Context.environment["KILN_TEST_BUILD"] == "quick" ? [] : optimised
 
