@@ -1,8 +1,9 @@
 import Glibc
 
 extension String {
-    /// Returns true if `part` occurs before any NUL, far faster than `contains` does.
+    /// Returns true if `part` occurs, far faster than `contains` does.
     func containsBytes(of part: String) -> Bool {
-        strstr(self, part) != nil
+        // `strstr` stops at a NUL.
+        strlen(self) == utf8.count ? strstr(self, part) != nil : contains(part)
     }
 }
