@@ -132,7 +132,8 @@ build_for_tests() {
         linting=$!
     fi
     step "build; the first time, this takes most of the run" scripts/build-tests "${@:2}"
-    step "install Python packages" wait "$installing"
+    # Without its tools, lint fails for a reason that would hide the real one.
+    step "install Python packages" wait "$installing" || { wait ${linting:+"$linting"}; linting=""; }
     cat "$results/setup.txt"
     local fatal=$failed
     if [[ -n $linting ]]; then step "lint" wait "$linting" || cat "$results/lint.txt"; fi
