@@ -119,6 +119,7 @@ public struct ClusterRouter: ~Copyable {
     deinit {
         gate?.deinitialize(count: 1).deallocate()
         loopCopies.slots.deallocate()
+        outages.groupBounds?.deallocate()
     }
 
     // MARK: Effects
@@ -294,9 +295,11 @@ public struct ClusterRouter: ~Copyable {
         outages.returnWait.install(next.table.topology, id: forwarder.id, bootID: bootID)
         line.resize(to: next.table.topology.members.count + 1)
         isGathering = false
+        let formerBound = ownBound
         gate?.deinitialize(count: 1).deallocate()
         gate = .allocate(capacity: 1)
         gate?.initialize(to: next)
+        if ownBound != formerBound { resetGroupBounds() }
         copies.replicatesArcs = next.table.placement.replicatesArcs
         var effects: [LoopHandOffs.Effect] = []
         handOffs.install(own, in: host, host, at: host.now, effects: &effects)

@@ -103,7 +103,11 @@ package final class ClusterStart: NodeStart {
             disk = nil
         }
         cluster.keyring.mayAdmitKeyless = sockets.mayBeKeyless
-        if let predecessor { cluster.restart.succeed(predecessor) }
+        if let predecessor {
+            cluster.restart.succeed(predecessor)
+            let groups = handover?.groups ?? GroupBounds(unrecordedUntil: predecessor.settledEpoch)
+            cluster.outages.use { $0.groups = groups }
+        }
         cluster.restart.bequeath(handover?.deletes ?? [])
         cluster.restart.events.withLock { $0 = handover?.events ?? [] }
         self.sockets = sockets

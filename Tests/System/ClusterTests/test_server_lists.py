@@ -92,6 +92,31 @@ def test_an_address_serves_nothing_older_to_a_client_with_an_unknown_hash():
         assert found(cluster, unknown_hash, own) == own
 
 
+def test_a_client_that_gave_up_every_address_reads_nothing_stale_and_others_keep_their_items():
+    """As on memcached, an address has nothing for a client that has not asked it since it was started."""
+
+    def home(key):
+        return zlib.crc32(key.encode()) % 3
+
+    sessions = {key for key in (f"session:{number}" for number in range(90)) if home(key) != 2}
+    with ListedCluster("--client-hash", "crc32-mod-3", "--fill-wait", "item:=200") as cluster:
+        read_until(cluster, home, routing="by-key", state="following")
+        for number in (0, 1):
+            reboot(cluster, number, signal.SIGTERM)
+        store(cluster, home, sessions)
+        store(cluster, lambda _: 2)
+        reboot(cluster, 2, signal.SIGTERM)
+        # One node passes its bounds on before the client returns, and the other afterwards.
+        for number in (0, 1):
+            assert run_kiln("restart", "--server", cluster.nodes[number].name).returncode == 0
+            cluster.await_ring(3)
+            assert not found(cluster, home)
+            assert found(cluster, home, sessions) == sessions
+        assert set(send(cluster, home, "get %s\r\n", KEYS[:30]).values()) == {b"END"}, "a read that waits for a fill"
+        store(cluster, home)
+        assert found(cluster, home) == set(KEYS)
+
+
 def test_a_node_of_another_name_hides_what_its_crashed_predecessor_served():
     with Cluster([1, 1, 1]) as cluster:
         read_until(cluster, unknown_hash, routing="by-key")

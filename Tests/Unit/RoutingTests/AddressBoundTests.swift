@@ -33,6 +33,7 @@ import Testing
                 into: &bench.reply)
             bench.reply.removeAll()
         }
+        _ = bench.place(text.replacing("KEY", with: key), of: member == 0 ? client : link)
         _ = bench.withCommand(text.replacing("KEY", with: key)) {
             bench.submit($0, of: member == 0 ? client : link)
         }
@@ -84,6 +85,50 @@ import Testing
         bench.router.adopt(epoch: bench.table.epoch)
         #expect(ask("set KEY 0 0 1\r\n8\r\n", through: 1) == "STORED\r\n")
         #expect(ask("mg KEY v\r\n", through: 1) == "VA 1\r\n8\r\n")
+    }
+
+    @Test func aClientThatReturnsAfterASecondOutageFindsNothingFromBeforeIt() throws {
+        try reopen(0)
+        #expect(ask("set KEY 0 0 1\r\n8\r\n", through: 1) == "STORED\r\n")
+        #expect(ask("mg another-application v\r\n") == "EN\r\n")
+        try reopen(1)
+        #expect(ask("mg KEY v\r\n") == "EN\r\n")
+        #expect(bench.withCommand("mg \(key) v\r\n") { bench.readHot($0, of: client) } == nil)
+        #expect(ask("mg KEY v\r\n", through: 2) == "VA 1\r\n8\r\n")
+        #expect(ask("add KEY 0 0 1\r\n9\r\n") == "STORED\r\n")
+        #expect(ask("mg KEY v\r\n") == "VA 1\r\n9\r\n")
+    }
+
+    @Test func aClientThatHasReturnedLosesNothingToALaterOutageOnAnyLoop() throws {
+        try reopen(0)
+        #expect(ask("set KEY 0 0 1\r\n8\r\n") == "STORED\r\n")
+        try reopen(1)
+        #expect(ask("mg KEY v\r\n") == "VA 1\r\n8\r\n")
+        bench.router.resetGroupBounds()
+        #expect(ask("mg KEY v\r\n") == "VA 1\r\n8\r\n")
+    }
+
+    @Test func aFirstWriteStaysVisibleIfItsShardLagsBehindTheNewestBound() throws {
+        try reopen(0)
+        try reopen(1, adopts: false)
+        #expect(ask("set KEY 0 0 1\r\n8\r\n") == "STORED\r\n")
+        bench.router.adopt(epoch: bench.table.epoch)
+        #expect(ask("mg KEY v\r\n") == "VA 1\r\n8\r\n")
+    }
+
+    @Test func keepEndsTheBoundsOfGroups() throws {
+        try reopen(0)
+        try reopen(1)
+        #expect(ask("mg KEY v\r\n") == "EN\r\n")
+        try bench.install(AfterOutage.keep.applied(to: bench.table.topology))
+        #expect(ask("mg KEY v\r\n") == "VA 1\r\n7\r\n")
+    }
+
+    @Test func anHeirExtendsOnlyTheBoundWhoseRequestsItKnows() throws {
+        var groups = GroupBounds(unrecordedUntil: 4)
+        #expect([3, 4, 5].map { groups.noteRequest(0, own: $0, newest: 6) } == [3, 4, 6])
+        var heir = try GroupBounds(protobuf: groups.protobuf)
+        #expect([0, 1].map { heir.noteRequest($0, own: 5, newest: 9) } == [6, 9])
     }
 
     @Test func boundsSurviveTheWireAndEndWithKeep() throws {

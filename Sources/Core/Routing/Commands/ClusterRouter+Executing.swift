@@ -54,6 +54,7 @@ extension ClusterRouter {
         -> KeyPlace
     {
         guard let gate else { return .withheld }
+        if !isPeer { noteGroup(of: key) }
         // Until an owed delete is done, the key's reads miss and its writes wait.
         if !isPeer && outages.owes(hash) { return .unsettled }
         let place = KeyPlace(ServeGate.verdict(gate, key.bytes, hash), isPeer: isPeer)
@@ -105,16 +106,18 @@ extension ClusterRouter {
     /// Returns the epoch before which values are hidden from a connection's current command.
     ///
     /// It is the bound of the address at which the client asked, whichever node owns the key.
+    /// Only that address's own node knows its ``GroupBounds``.
     @inlinable @inline(__always)
-    public func addressBound(of connection: RoutedConnection) -> UInt64 {
-        connection.isPeer ? served?.addressBound ?? 0 : ownBound
+    func ordinaryBound(of connection: RoutedConnection, _ key: UnsafeRawBufferPointer) -> UInt64 {
+        let bound = connection.isPeer ? served?.addressBound ?? 0 : ownBound
+        return bound == 0 ? 0 : max(bound, groupBound(of: key, isPeer: connection.isPeer))
     }
 
-    /// Like ``addressBound(of:)``, but only outages from before its backup hide a chosen key.
+    /// Like ``ordinaryBound(of:_:)``, but only outages from before its backup hide a chosen key.
     public func addressBound(of connection: RoutedConnection, _ key: UnsafeRawBufferPointer)
         -> UInt64
     {
-        let bound = addressBound(of: connection)
+        let bound = ordinaryBound(of: connection, key)
         guard bound > 0, let plan = backups.plan else { return bound }
         let address = connection.isPeer ? served?.sender ?? forwarder.id : forwarder.id
         return plan.table.topology.ring.backups.addressBound(of: key.bytes, at: address) ?? bound
@@ -140,7 +143,8 @@ extension ClusterRouter {
         {
             return execution
         }
-        let moment = Moment(now, notBefore: notBefore, writtenSince: addressBound(of: connection))
+        let moment = Moment(
+            now, notBefore: notBefore, writtenSince: ordinaryBound(of: connection, command.key))
         return run(
             command, of: &connection, at: moment, isBackedUp: false, in: &shard, reply: &reply)
     }

@@ -28,7 +28,8 @@ extension ClusterRouter {
         reply: inout ReplyBuffer
     ) -> CommandResult? {
         if isCareful, isBehindDeferred(command.hash, connection) { return nil }
-        let moment = Moment(now, notBefore: notBefore, writtenSince: addressBound(of: connection))
+        let moment = Moment(
+            now, notBefore: notBefore, writtenSince: ordinaryBound(of: connection, command.key))
         return readHot(command, from: .own, at: moment, &reply)
     }
 

@@ -28,6 +28,8 @@ struct LoopOutages {
     private let host: any RouterHost
     var deletes: OwedDeletes
     var returnWait = ReturnWait()
+    /// The loop's copy of the slots of the node's ``GroupBounds``; nil if its address has no bound.
+    var groupBounds: UnsafeMutablePointer<UInt64>?
     private let seen = OwedKeys()
     /// True if the node owed any delete, or was reopening, when the event loop last read its clock.
     private var isOwing = false

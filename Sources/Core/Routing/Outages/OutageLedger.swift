@@ -1,7 +1,7 @@
 // The part of outage handling that all event loops of a node share.
 public import Primitives
 
-/// The keys for which a node owes deletes, and its counts of soft answers.
+/// The keys for which a node owes deletes, its counts of soft answers, and its ``GroupBounds``.
 ///
 /// Each event loop delivers its own deletes, but all loops treat an owed key as a miss.
 public struct OutageLedger: Sendable {
@@ -24,6 +24,8 @@ public struct OutageLedger: Sendable {
     public private(set) var overflows: UInt64 = 0
     /// The number of deletes that are owed now.
     public private(set) var count = 0
+    /// The bounds of the groups of keys that clients have asked for since the address reopened.
+    public var groups = GroupBounds()
     private var bytes = 0
     private var isStopping = false
     /// The number of event loops that owe a delete, by key.

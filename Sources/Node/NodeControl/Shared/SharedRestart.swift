@@ -18,6 +18,8 @@ struct ClusterHandover: Sendable {
     var deletes: [InheritedDelete] = []
     /// The encoded ``PassedEvents``, so that a fault in them cannot cost the rest of the record.
     var events: [UInt8] = []
+    /// The address's bounds for groups of keys; 0.3.0 passes none on.
+    var groups: GroupBounds?
 
     /// Returns the predecessor's record and resumes its identity, or nil if it does not apply.
     func resume(_ identity: inout Identity, hasDisk: Bool) -> Succession? {
@@ -36,6 +38,7 @@ extension ClusterHandover: ProtobufMessage {
         try fields.varint(2, &pausedAt)
         try fields.parts(3, &deletes, limit: OutageLedger.bytesLimit)
         try fields.bytes(4, &events, limit: .max)
+        try fields.part(5, &groups)
     }
 }
 
@@ -124,7 +127,8 @@ package final class SharedRestart: Sendable {
         return ClusterHandover(
             succession: abandons ? nil : succession,
             pausedAt: UInt64(clamping: pausedAt.load(ordering: .relaxed)),
-            deletes: deletes.withLock { $0 }, events: abandons ? [] : events.withLock { $0 }
+            deletes: deletes.withLock { $0 }, events: abandons ? [] : events.withLock { $0 },
+            groups: cluster.outages.use { $0.groups }
         ).protobuf
     }
 

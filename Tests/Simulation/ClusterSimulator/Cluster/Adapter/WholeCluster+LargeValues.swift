@@ -42,7 +42,7 @@ extension WholeCluster {
         let (sent, start) = (operation.sent, loop.reply.bytes.count)
         upload.destination.copyBytes(
             from: sent.bytes.dropFirst(sent.command.lineCount).prefix(sent.command.valueCount))
-        let snapshot = snapshot(operation.key, loop)
+        let snapshot = snapshot(operation.key, connection, loop)
         let end = loop.router.finishUpload(
             upload, isWhole: true, of: &connection.routing, behind: &loop.reply)
         if case .flushing = end { return waitForFlush(operation, connection, loop) }
@@ -61,7 +61,8 @@ extension WholeCluster {
         _ operation: ClusterOperation, _ connection: ClusterConnection, _ loop: ClusterLoop
     ) throws(Finding) {
         let (sent, hash) = (operation.sent, hashes[operation.key])
-        let (snapshot, slot) = (snapshot(operation.key, loop), connection.nextReply(loop))
+        let snapshot = snapshot(operation.key, connection, loop)
+        let slot = connection.nextReply(loop)
         world.coverage.add(.oversizeValues)
         let execution = keys[operation.key].withUnsafeBytes {
             loop.router.refuseOversize(
@@ -82,11 +83,16 @@ extension WholeCluster {
     }
 
     /// Returns the values under a key, or nil if the loop may not serve the key.
-    private func snapshot(_ key: Int, _ loop: ClusterLoop) -> ClusterExecution.Snapshot? {
+    private func snapshot(
+        _ key: Int, _ connection: ClusterConnection, _ loop: ClusterLoop
+    ) -> ClusterExecution.Snapshot? {
         guard case .serve(let notBefore)? = verdict(loop, key) else { return nil }
+        let bound = keys[key].withUnsafeBytes {
+            loop.router.addressBound(of: connection.routing, $0)
+        }
         let moment = Moment(
             loop.clocks, notBefore: loop.host.memory.bound(notBefore),
-            writtenSince: addressBound(of: key, loop))
+            writtenSince: max(bound, addressBound(of: key, loop)))
         return ClusterExecution.Snapshot(
             keys[key], in: &loop.shard(of: hashes[key]).shard, at: moment)
     }

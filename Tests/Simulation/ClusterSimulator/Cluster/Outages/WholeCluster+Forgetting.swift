@@ -145,9 +145,10 @@ extension WholeCluster {
     /// Stops and starts a node, and returns the memcached pool that saw the same commands.
     ///
     /// Only forgetting protects the reads of a client that fails over, so `isForgotten` adds them.
+    /// A client that has no other address left does not fail over.
     @discardableResult
     mutating func takeDown(
-        _ node: ClusterNode, askedFor own: [Int], isForgotten: Bool
+        _ node: ClusterNode, askedFor own: [Int], isForgotten: Bool, failsOver: Bool = true
     ) throws(Finding) -> MemcachedPool {
         var model = MemcachedPool(count: nodes.count)
         guard let bootID = node.process?.bootID else { return model }
@@ -166,7 +167,9 @@ extension WholeCluster {
         stop(home, losingPower: false, forHowLong: 0)
         // The application changes these keys, and its client drops the writes.
         (model.servers[home], model.origin) = ([:], [:])
-        if isOrderly || pool.random.chance(permille: 750), try awaitRemoval(of: node, bootID) {
+        if isOrderly || pool.random.chance(permille: 750), try awaitRemoval(of: node, bootID),
+            failsOver
+        {
             try failOver(own, from: home, reads: isForgotten, &model)
         }
         isShuttingDown = false

@@ -54,6 +54,11 @@ extension WholeCluster {
         guard let victim = pool.random.pick(owners),
             nodes.allSatisfy({ $0.process?.control.state.addresses.routing == .byKey })
         else { return }
+        if pool.random.chance(permille: 300),
+            let other = pool.random.pick(owners.filter { $0 !== victim })
+        {
+            try dropWrites(at: other, whileAvoiding: victim)
+        }
         let own = keys.indices.filter { $0 % 3 != 0 }
         let model = try takeDown(victim, askedFor: own, isForgotten: false)
         try readHidden(own, at: victim, model)
@@ -76,6 +81,22 @@ extension WholeCluster {
         try run(until: world.now + 1_000_000_000)
         try settle(within: ClusterSimulation.recovery, "a crossing comes to its end")
         try readHidden(own, at: victim, model)
+    }
+
+    /// Restarts two nodes under a client that fails over to the second, and returns to the first.
+    private mutating func dropWrites(
+        at second: ClusterNode, whileAvoiding first: ClusterNode
+    ) throws(Finding) {
+        world.note("drill: a client avoids \(first.name) while \(second.name) restarts too")
+        try takeDown(first, askedFor: [], isForgotten: false)
+        let model = try takeDown(
+            second, askedFor: Array(keys.indices), isForgotten: false, failsOver: false)
+        for key in keys.indices {
+            guard let loop = first.process?.loops.first, case .serve? = verdict(loop, key) else {
+                continue
+            }
+            try read(key, at: first.index, model)
+        }
     }
 
     /// Reads keys through another node, which leaves copies, and then at their address.

@@ -33,6 +33,7 @@ struct Handover {
     let pausedAt: Int64
     let connections: [ClusterConnection]
     let deletes: [InheritedDelete]
+    let groups: GroupBounds
     /// For the observer: the writes whose old values the successor must delete.
     let debts: [SoftAnswerLedger.Debt]
     /// The soft answers to quiet writes, which clients learn of only from the successor's replies.

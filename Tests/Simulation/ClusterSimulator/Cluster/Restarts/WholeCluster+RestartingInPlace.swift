@@ -164,7 +164,7 @@ extension WholeCluster {
             succession: succession, pausedAt: process.restart.pausedAt,
             connections: process.loops.flatMap { $0.detachClients() },
             deletes: process.loops.flatMap { RouterRestart.owedDeletes(of: $0.router) },
-            debts: softAnswers.debts.filter(isOwn),
+            groups: process.memory.outages.groups, debts: softAnswers.debts.filter(isOwn),
             softAnswers: unreceivedSoftAnswers(of: process, on: node.index))
         // A closed TLS connection has the same effect as a client that waited too long.
         handover.succession.hasClosedWriters =
@@ -208,6 +208,7 @@ extension WholeCluster {
             restarts.seamless.insert([node.id.value, process.bootID])
         }
         finishLoading(process, on: node)
+        process.memory.outages.groups = handover.groups
         RouterRestart.inherit(handover.deletes, at: clock(of: node.index), &process.loops[0].router)
         softAnswers.inherited[[UInt64(node.index), process.bootID]] = handover.softAnswers
         world.coverage.add(.deletesInherited, UInt64(handover.deletes.count))
