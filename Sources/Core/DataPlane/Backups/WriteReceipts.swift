@@ -25,6 +25,8 @@ public struct WriteReceipts {
     /// The length that stands for a reply which is not kept.
     private static let noReply = UInt8.max
 
+    /// The epoch of the table with which all earlier receipts were dropped.
+    public private(set) var since: UInt64 = 0
     /// The receipts, oldest first, each block with the time of its last one.
     private var blocks: [(bytes: [UInt8], addedAt: Instant)] = []
     /// The time until which a write may be repeated whose receipt was dropped for lack of room.
@@ -63,6 +65,12 @@ public struct WriteReceipts {
     /// Frees the receipts of writes that can no longer be repeated.
     mutating func expire(at now: Instant) {
         blocks.removeAll { $0.addedAt + Self.lifetime <= now }
+    }
+
+    /// Frees all receipts, because the table of `epoch` has no backup roles.
+    mutating func removeAll(in epoch: UInt64) {
+        self = WriteReceipts()
+        since = epoch
     }
 
     /// Looks for the receipt of a write.

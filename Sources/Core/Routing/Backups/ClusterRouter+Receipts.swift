@@ -40,7 +40,8 @@ extension ClusterRouter {
         reply: inout ReplyBuffer
     ) -> Execution? {
         let since = backups.plan?.table.backup(of: command.key.bytes, command.hash)?.ownerSince
-        let hasAll = since ?? .max <= write.epoch
+        // Another loop may have installed a newer table, and dropped the shard's receipts.
+        let hasAll = max(since ?? .max, shard.backups.receipts.since) <= write.epoch
         switch hasAll ? shard.backups.receipts.find(write.id, at: now.instant) : .unknown {
         case .notExecuted: return nil
         // The fill lease in the reply to a meta get has ended with the first attempt's link.
