@@ -1,5 +1,6 @@
 """The network between nodes is cut: who serves, who takes over, what clients of both sides see."""
 
+import re
 import subprocess
 import time
 from collections import Counter
@@ -130,12 +131,38 @@ def test_a_minority_falls_silent_and_the_majority_takes_over(
     for number in range(5):
         found = read(cluster, number)
         assert set(found.values()) <= {b"after"}, (number, found)
+    # The ring can be whole while a link is still reconnecting.
+    for number in range(5):
+        wait_until(lambda n=number: write(cluster, n, "linked") == {b"STORED"}, "every link is open")
     for number in range(5):
         assert write(cluster, number, "healed") == {b"STORED"}
         for other in range(5):
             assert read(cluster, other) == dict.fromkeys(KEYS, b"healed")
     output, errors = check.communicate(timeout=60)
     assert check.returncode == 0, output[-2000:] + errors[-2000:]
+
+
+def test_no_write_goes_into_a_link_that_a_partition_has_left_in_a_backoff(apart: Callable[..., NetworkCluster]) -> None:
+    cluster = apart(3, *ERRORS)
+    wait_until(lambda: len(cluster.nodes[cluster.leader()].verb("raft")["voters"]) == 3, "all of them vote")
+    assert write(cluster, 2, "before") == {b"STORED"}
+    cluster.network.cut([2], [0, 1])
+
+    def is_backed_off() -> bool:
+        command = ["ip", "netns", "exec", cluster.network.names[2], "ss", "-tno", "state", "established", "dport = :21211"]
+        counts = re.findall(r"timer:\(on,[^,]*,(\d+)\)", subprocess.check_output(command, text=True))
+        return sum(int(count) >= 5 for count in counts) == 2
+
+    wait_until(is_backed_off, "both links wait over 6 s for their next retransmission", 30)
+    cluster.network.heal()
+    cluster.await_ring(3)
+
+    def is_writable() -> bool:
+        answers = write(cluster, 2, "healed")
+        assert b"SERVER_ERROR outcome unknown" not in answers, cluster.nodes[2].log()
+        return answers == {b"STORED"}
+
+    wait_until(is_writable, "every link is open")
 
 
 def test_a_hand_off_between_two_that_can_not_reach_each_other_is_called_off(five_apart: NetworkCluster) -> None:

@@ -96,7 +96,7 @@ extension DataLoop {
             // Unlike `flush_all`, this lets an heir of the memory accept older items from others.
             for shard in 0..<shards.count { shards.withShard(shard) { $0.flush([]) } }
         case .suspect(let id, let isSuspect):
-            traffic.mark(id, isSuspect: isSuspect, at: now.instant, &router)
+            traffic.mark(id, isSuspect: isSuspect, &clients, &router)
         }
     }
 }

@@ -1,9 +1,10 @@
 // One loop's connection to another node. The router manages the requests sent over it.
+internal import CLinux
+internal import Glibc
 internal import NodeTransport
 internal import Placement
 internal import Primitives
 internal import Routing
-internal import Placement
 
 /// An outgoing connection from a loop to another node, reopened after every failure.
 final class PeerLink: PeerConnection {
@@ -48,6 +49,16 @@ final class PeerLink: PeerConnection {
         guard now - receivedAt > ClockOffset.refreshInterval else { return .zero }
         if overdueAt < receivedAt { overdueAt = now }
         return now - overdueAt
+    }
+
+    /// True if TCP has resent data twice in vain, so that its attempts are at least 0.8 s apart.
+    ///
+    /// A slow or paused process does not cause this, because its kernel still acknowledges data.
+    var isBackedOff: Bool {
+        guard state == .open else { return false }
+        var (info, size) = (tcp_info(), socklen_t(MemoryLayout<tcp_info>.size))
+        return getsockopt(descriptor, Int32(IPPROTO_TCP), TCP_INFO, &info, &size) == 0
+            && info.tcpi_retransmits >= 2
     }
 
     /// The bytes that the partly received frame still lacks, as far as they are worth one read.

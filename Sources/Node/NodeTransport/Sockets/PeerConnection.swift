@@ -424,6 +424,14 @@ open class PeerConnection {
         state = .down
     }
 
+    /// Makes the next attempt due at once, in place of a retry that the peer has not yet accepted.
+    package final func retry(at now: Instant) {
+        guard failures > 0, state == .down || state == .connecting else { return }
+        hangUp()
+        isPlain = false
+        due = now
+    }
+
     /// Closes the connection and schedules the next attempt with exponential backoff.
     ///
     /// - Returns: True if the reason is new and should be logged. That is never so if `isExpected`,
