@@ -292,6 +292,9 @@ extension ClusterRouter {
     /// Returns true if the node at the other end of a link is restarting in place.
     public func isHeld(link: Int) -> Bool { forwarder.links[link]?.pointee.hold != nil }
 
+    /// Returns true if requests are in flight on a link, or held back.
+    public func isAwaited(link: Int) -> Bool { forwarder.links[link]?.pointee.isAwaited ?? false }
+
     /// Fails all requests on a link that broke or could not be opened.
     public mutating func linkClosed(_ link: Int) { forwarder.closed(link) }
 

@@ -134,6 +134,10 @@ class Network:
         for name in self.names:
             self._inside(name, "nft add rule inet cut input meta l4proto udp drop")
 
+    def block_links(self, number: int) -> None:
+        """Drops the TCP packets to a node's peer port, but not its gossip."""
+        self._inside(self.names[number], "nft add rule inet cut input tcp dport 21211 drop")
+
     def lose(self, percent: int) -> None:
         """So many of a hundred packets between nodes are lost."""
         sources = ", ".join(self.address(number) for number in range(len(self.names)))

@@ -5,6 +5,7 @@ import subprocess
 import time
 from collections import Counter
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
@@ -163,6 +164,33 @@ def test_no_write_goes_into_a_link_that_a_partition_has_left_in_a_backoff(apart:
         return answers == {b"STORED"}
 
     wait_until(is_writable, "every link is open")
+
+
+def test_a_write_in_flight_does_not_fail_while_its_owner_may_still_execute_it(
+    apart: Callable[..., NetworkCluster],
+) -> None:
+    """Gossip about the owner arrives while TCP is retransmitting."""
+    cluster = apart(3, *ERRORS)
+    keys = [key for key, owner in cluster.owners(KEYS).items() if owner == 2]
+
+    def timed_write(number: int) -> tuple[bytes, float]:
+        with cluster.nodes[number % 2].connect() as connection:
+            time.sleep(number // 2 * 0.1)
+            start = time.monotonic()
+            return connection.set(keys[number % len(keys)].encode(), b"value"), time.monotonic() - start
+
+    for _ in range(4):
+        cluster.await_ring(3)
+        for number in (0, 1):
+            wait_until(lambda n=number: write(cluster, n, "linked") == {b"STORED"}, "every link is open")
+        cluster.network.block_links(2)
+        with ThreadPoolExecutor(20) as pool:
+            writes = pool.map(timed_write, range(20))
+            time.sleep(0.65)
+            cluster.network.deafen([2], [0, 1])
+            time.sleep(0.45)
+            cluster.network.heal()
+            assert not [seconds for answer, seconds in writes if answer.endswith(b"unknown") and seconds < 0.9]
 
 
 def test_a_hand_off_between_two_that_can_not_reach_each_other_is_called_off(five_apart: NetworkCluster) -> None:

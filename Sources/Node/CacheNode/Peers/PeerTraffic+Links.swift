@@ -128,15 +128,18 @@ extension PeerTraffic {
 
     /// Marks a member as suspect or clears the mark.
     ///
-    /// The link to a member that is back reconnects at once, because a partition leaves it in a
-    /// backoff that can last for seconds.
+    /// Clearing it also ends a backoff of the member's link, which can outlast a partition by
+    /// seconds.
     mutating func mark(
         _ id: NodeID, isSuspect: Bool, _ clients: inout LoopClients, _ router: inout ClusterRouter
     ) {
         let now = clients.now.instant
         let link = router.link(to: id).flatMap { links[$0] }
         if let link, !isSuspect {
-            if link.isBackedOff { drop(link, "packets were lost; reconnecting", &clients, &router) }
+            // A closed socket still delivers its writes, which could then follow newer ones.
+            if !router.isAwaited(link: link.slot) && link.isBackedOff {
+                drop(link, "packets were lost; reconnecting", &clients, &router)
+            }
             link.retry(at: now)
         }
         let isHeard = link?.isHeard(at: now) ?? false
