@@ -424,7 +424,7 @@ open class PeerConnection {
         state = .down
     }
 
-    /// Makes the next attempt due at once, in place of a retry that the peer has not yet accepted.
+    /// Ends the backoff after a failure, and restarts an attempt that is still connecting.
     package final func retry(at now: Instant) {
         guard failures > 0, state == .down || state == .connecting else { return }
         hangUp()
