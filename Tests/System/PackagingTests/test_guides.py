@@ -94,7 +94,7 @@ def test_the_index_lists_every_page() -> None:
 
 
 def test_the_map_names_files_that_exist() -> None:
-    names = re.findall(r"`([\w/+]+\.swift)`", (REPOSITORY / "ARCHITECTURE.md").read_text())
+    names = re.findall(r"`([\w/+]+\.swift)`", (REPOSITORY / "docs/internals/map.md").read_text())
     files = [str(file) for folder in ("Sources", "Tests") for file in (REPOSITORY / folder).glob("**/*.swift")]
     assert len(names) > 20
     assert [name for name in names if not any(file.endswith(f"/{name}") for file in files)] == []

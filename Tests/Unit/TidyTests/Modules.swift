@@ -1,4 +1,4 @@
-/// The modules, their ranks and their allowed imports, as ARCHITECTURE.md describes them.
+/// The modules, their ranks and their allowed imports, as docs/internals/map.md describes them.
 enum Modules {
     /// A module may import modules of lower rank only, never one of its own rank.
     static let ranks: [String: Int] = [

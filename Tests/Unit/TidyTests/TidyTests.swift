@@ -42,7 +42,7 @@ import Testing
             try #require(Repository.files.first { $0.path.hasSuffix(name) }).lines
         }
         let cases = try lines("/WaitReason.swift").filter { $0.hasPrefix("    case ") }
-        let rows = try lines("ARCHITECTURE.md").drop { !$0.hasPrefix("| reason |") }.dropFirst(2)
+        let rows = try lines("/waiting.md").drop { !$0.hasPrefix("| reason |") }.dropFirst(2)
         let listed = rows.prefix { !$0.isEmpty }.map { $0.split(separator: "`")[1] }
         #expect(listed == cases.map { $0.dropFirst("    case ".count) } && listed.count > 10)
     }

@@ -1,4 +1,4 @@
-// Every reason for which a command waits. ARCHITECTURE.md has the same list as a table.
+// Every reason for which a command waits. docs/internals/waiting.md has the same list as a table.
 //
 // There are three ways to wait:
 //
