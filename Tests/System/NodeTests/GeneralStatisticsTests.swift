@@ -29,8 +29,9 @@ import Testing
         for (name, value) in statistics {
             switch name {
             case "version", "kiln_version":
-                // Clients compare the parts as numbers.
-                let parts = value.split(separator: ".", omittingEmptySubsequences: false)
+                // Clients compare the parts as numbers. Only Kiln's own version may end in `-dev`.
+                let number = value.prefix { name == "version" || $0 != "-" }
+                let parts = number.split(separator: ".", omittingEmptySubsequences: false)
                 #expect(parts.count == 3 && parts.allSatisfy { Int($0) != nil }, "\(name) \(value)")
             case "rusage_user", "rusage_system":
                 let parts = value.split(separator: ".")

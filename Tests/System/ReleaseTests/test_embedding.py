@@ -19,7 +19,9 @@ MANIFEST, PROGRAM = EXAMPLE.findall((REPOSITORY / "docs/reference/embedding.md")
 def build(folder: Path, product: str, program: str) -> Path:
     """Builds a program that gets `product` from a tagged copy of this repository."""
     version = tagged_copy(folder / "kiln")
-    address = f'url: "https://example.com/kiln.git", from: "{version}"'
+    # The manual names the latest release, which a version such as 0.5.0-dev is not.
+    release = re.findall(r"(?m)^## ([\d.]+)$", (REPOSITORY / "CHANGELOG.md").read_text())[0]
+    address = f'url: "https://example.com/kiln.git", from: "{release}"'
     assert address in MANIFEST
     sources = folder / "app/Sources/app"
     sources.mkdir(parents=True)

@@ -7,7 +7,9 @@
 /// gives the caller's newest version, and the reply gives the chosen one. Senders check the version
 /// before using a feature; receivers need not, because messages are self-describing.
 public enum PeerVersions {
-    /// The version of the previous release; each release raises it.
+    /// The oldest version that this release supports.
+    ///
+    /// A release that adds a version raises it to the newest one of the previous release.
     public static let oldest: UInt16 = 18
     /// The release that introduced ``oldest``, and that still serves with the ones before it.
     public static let oldestRelease = "0.3.0"

@@ -20,6 +20,8 @@ enum ReleaseText {
     static func name(of member: SWIMInstance.Metadata) -> String? {
         let number = member.release
         guard number > 0 else { return nil }
+        // The number has no room for a suffix such as `-dev`.
+        if number == Self.number(of: KilnVersion.current) { return KilnVersion.current }
         return "\(number / 1_000_000).\(number / 1_000 % 1_000).\(number % 1_000)"
     }
 }
