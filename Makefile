@@ -1,16 +1,25 @@
 # Every task of the project by name; each is a script in scripts/ that can be run by itself.
+# `make help` prints the comments that begin with two number signs; `##@` begins a group.
 
 .PHONY: test-asan test-tsan fuzz-night help build package package-test run demo test test-full test-stress release-check check clients apps one-hop chart restarts bench figures lint setup install completions manuals asan tsan fuzz simulate soak mutants torture torture-teeth soak-node
 .DEFAULT_GOAL := help
 
 ARGS ?=
 
-help:  ## list the tasks
-	@grep -E '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 15
+demo:  ## run a three-node demo that copies a hot key, kills a node and reads from a near node
+	scripts/demo
 
 build:  ## install build dependencies and build .build/release/kiln, which runs without Swift
 	scripts/setup build
 	scripts/build
+
+test:  ## build every part and test it quickly; ONLY=Storage builds and runs one module's tests
+	scripts/test $(ONLY)
+
+install:  ## install the output of `make build`; PREFIX=/usr/local, SYSCONFDIR=/etc and DESTDIR= set the paths
+	scripts/install
+
+##@ Running and packaging
 
 run: build  ## build, and run a node; ARGS="-m 1024 -vv" passes options
 	.build/release/kiln serve $(ARGS)
@@ -20,14 +29,18 @@ package: build  ## build the Debian package (in dist) and the Python package kil
 	scripts/package
 	scripts/wheel
 
-package-test:  ## pre-release checks: the package on plain Debian, the image build, an embedded node, the README's quick start
-	scripts/package-test
+manuals:  ## write the manual pages to dist/man and the settings' tables to docs/reference/configuration.md
+	scripts/manuals
+	scripts/manuals --pages dist/man
 
-demo:  ## run a three-node demo that copies a hot key, kills a node and reads from a near node
-	scripts/demo
+completions:  ## write the shells' completion scripts to dist/completions
+	scripts/completions
 
-test:  ## build every part and test it quickly; ends with "N passed, N failed, N skipped"
-	scripts/test
+##@ More tests
+
+lint:  ## run only the style checks
+	scripts/setup test
+	scripts/lint
 
 test-full:  ## run the other tests of CI, as root; PART=optimised, standalone, clusters, tools or simulator runs one part
 	scripts/test-full $(PART)
@@ -35,14 +48,16 @@ test-full:  ## run the other tests of CI, as root; PART=optimised, standalone, c
 test-stress:  ## run the server tests of `make test` ten times beside two busy loops
 	scripts/test-stress
 
+package-test:  ## pre-release checks: the package on plain Debian, the image build, an embedded node, the README's quick start
+	scripts/package-test
+
 release-check:  ## run the long checks that have not passed on this commit, and record them; PART=tsan runs one
 	scripts/release-check $(PART)
 
-bench:  ## benchmark Kiln against memcached
-	scripts/bench $(ARGS)
+setup:  ## install what `make test-full` needs: Debian packages and a Python environment in .venv
+	scripts/setup
 
-figures:  ## record every figure of the README in Benchmarks/Results; ARGS=pool records one page
-	Benchmarks/figures.py $(ARGS)
+##@ Real clients and applications
 
 clients:  ## run client libraries' test suites against memcached and a cluster, and compare; ARGS=limits runs one
 	scripts/client-suites $(ARGS)
@@ -59,22 +74,25 @@ chart:  ## run the Helm chart's pods as processes: install, scale, upgrade, lose
 restarts:  ## restart nodes in place 100 times under load, and measure the pause with 10 million items; ARGS="-k pause"
 	scripts/restarts $(ARGS)
 
-lint:  ## run only the style checks
-	scripts/setup test
-	scripts/lint
+##@ Simulation and fault injection
 
-setup:  ## install what `make test-full` needs: Debian packages and a Python environment in .venv
-	scripts/setup
+simulate:  ## run a few hundred seeds of each simulated cluster; ARGS="--seeds 1-2000" runs more
+	scripts/simulate $(ARGS)
 
-install:  ## install the output of `make build`; PREFIX=/usr/local, SYSCONFDIR=/etc and DESTDIR= set the paths
-	scripts/install
+mutants:  ## plant bugs in copies of the pure modules and check that the simulator finds each
+	scripts/mutants $(ARGS)
 
-manuals:  ## write the manual pages to dist/man and the settings' tables to docs/reference/configuration.md
-	scripts/manuals
-	scripts/manuals --pages dist/man
+torture:  ## inject faults into real nodes for TIME=600 seconds, half with backups and half with server lists, and check what clients saw; ARGS="--nodes 3 --seed 7"
+	TIME=$$(($(or $(TIME),600) / 2)) scripts/torture --backups $(ARGS)
+	TIME=$$(($(or $(TIME),600) / 2)) scripts/torture --follow --memory-file --save-to $(ARGS) $(if $(filter --near-members,$(ARGS)),--near 0)
 
-completions:  ## write the shells' completion scripts to dist/completions
-	scripts/completions
+torture-teeth:  ## check that the torture test detects each deliberately broken node
+	TIME=$(or $(TIME),90) scripts/torture teeth $(ARGS)
+
+soak-node:  ## run mixed load with node churn for TIME=3600 seconds and check for memory and descriptor leaks
+	TIME=$(or $(TIME),3600) scripts/torture soak
+
+##@ Sanitizers and fuzzing
 
 asan:  ## run the Swift, TLS, login and bad-input tests under AddressSanitizer; ARGS="--filter DataPlaneTests" selects tests
 	scripts/sanitize address $(ARGS)
@@ -88,21 +106,18 @@ fuzz:  ## fuzz the parsers, messages, files and a shard for TIME=60 seconds each
 fuzz-night:  ## run a billion fuzzer executions; takes a weekend
 	RUNS=150000000 scripts/fuzz
 
-torture:  ## inject faults into real nodes for TIME=600 seconds, half of them with kept items, and check what clients saw; ARGS="--nodes 3 --seed 7"
-	TIME=$$(($(or $(TIME),600) / 2)) scripts/torture --follow $(ARGS)
-	TIME=$$(($(or $(TIME),600) / 2)) scripts/torture --follow --memory-file --save-to $(ARGS) $(if $(filter --near-members,$(ARGS)),--near 0)
+##@ Benchmarks
 
-torture-teeth:  ## check that the torture test detects each deliberately broken node
-	TIME=$(or $(TIME),90) scripts/torture teeth $(ARGS)
+bench:  ## benchmark Kiln against memcached
+	scripts/bench $(ARGS)
 
-soak-node:  ## run mixed load with node churn for TIME=3600 seconds and check for memory and descriptor leaks
-	TIME=$(or $(TIME),3600) scripts/torture soak
+figures:  ## record every figure of the README in Benchmarks/Results; ARGS=pool records one page
+	Benchmarks/figures.py $(ARGS)
 
-simulate:  ## run a few hundred seeds of each simulated cluster; ARGS="--seeds 1-2000" runs more
-	scripts/simulate $(ARGS)
+##@ Help
 
-mutants:  ## plant bugs in copies of the pure modules and check that the simulator finds each
-	scripts/mutants $(ARGS)
+help:  ## list the tasks
+	@sed -nE 's/^##@ (.*)/\n\1/p; s/^([a-z-]+):.*## /  \1\t/p' $(MAKEFILE_LIST) | expand -t 17
 
 check: test
 soak: release-check

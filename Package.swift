@@ -1,5 +1,5 @@
 // swift-tools-version: 6.2
-// Kiln's modules and their dependencies. ARCHITECTURE.md explains the layers.
+// Kiln's modules and their dependencies. docs/internals/map.md explains the layers.
 import PackageDescription
 
 /// Settings for all modules: warnings are errors, and imports are explicit.
@@ -21,16 +21,18 @@ let switched: [SwiftSetting] =
 /// Optimising them takes longer than it saves, as no cache request passes through them.
 let unoptimised: [SwiftSetting] = [.unsafeFlags(["-Onone"])]
 
-/// scripts/build-tests turns optimisation off for all packages, and these flags turn it back on.
+/// The modules that the build scripts optimise: `all` on the path of a request, or only the `core`.
+let optimisedModules = Context.environment["KILN_OPTIMISE"]
+
+/// The build scripts turn optimisation off for all packages, and these flags turn it back on.
 ///
-/// The tests then need not wait for the optimisation of SwiftNIO and the argument parser.
+/// No build then waits for the optimisation of SwiftNIO and the argument parser.
 let optimised: [SwiftSetting] =
-    Context.environment["KILN_TEST_BUILD"] == nil
+    optimisedModules == nil
     ? [] : [.unsafeFlags(["-Xfrontend", "-O", "-Xfrontend", "-enable-default-cmo"])]
 
 /// The node and the tools stay unoptimised with `scripts/build-tests --quick`.
-let optimisedUnlessQuick: [SwiftSetting] =
-    Context.environment["KILN_TEST_BUILD"] == "quick" ? [] : optimised
+let optimisedUnlessQuick: [SwiftSetting] = optimisedModules == "core" ? [] : optimised
 
 let logging = Target.Dependency.product(name: "Logging", package: "swift-log")
 let argumentParser = Target.Dependency.product(
@@ -215,7 +217,7 @@ let package = Package(
                 "Primitives", "MemcacheProtocol", "Storage", "HotKeys", "Placement", "DataPlane",
             ],
             path: "Benchmarks/Micro",
-            swiftSettings: strict),
+            swiftSettings: strict + optimisedUnlessQuick),
         // Tests
         tests("PrimitivesTests", ["Primitives"]),
         tests("HandoverTests", ["Handover", "Primitives", "SchemaChecks"]),
@@ -334,3 +336,8 @@ let package = Package(
     ],
     swiftLanguageModes: [.v6]
 )
+
+// SwiftPM links all test targets into one executable, so `make test ONLY=MODULE` hides the others.
+if let module = Context.environment["KILN_ONLY_TESTS"] {
+    package.targets.removeAll { $0.isTest && $0.name != "\(module)Tests" }
+}

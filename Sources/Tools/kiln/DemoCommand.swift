@@ -22,6 +22,9 @@ struct DemoCommand: ParsableCommand {
     }
 
     func run() throws {
-        try reporting { () throws(ConsoleError) in try Demo.run(seconds: seconds) }
+        if let warning = Build.warning { printError("kiln: \(warning)") }
+        try reporting { () throws(ConsoleError) in
+            try Demo.run(seconds: seconds, timesReads: Build.isOptimised)
+        }
     }
 }

@@ -15,7 +15,7 @@ struct Kiln: ParsableCommand {
             invalid command line, 69 cannot connect, 75 temporary failure (no leader, a timeout, \
             or a lock or resource that is unavailable), 78 invalid configuration.
             """,
-        version: "kiln \(KilnVersion.current)",
+        version: Build.version,
         groupedSubcommands: [
             CommandGroup(
                 name: "Server",

@@ -334,7 +334,7 @@ struct ProcessOptions: ParsableArguments {
     var printVersion = false
 
     func validate() throws {
-        if printVersion { throw CleanExit.message("kiln \(KilnVersion.current)") }
+        if printVersion { throw CleanExit.message(Build.version) }
         if printLicense { throw CleanExit.message(Kiln.license) }
     }
 

@@ -264,7 +264,7 @@ import Testing
     }
 
     @Test(arguments: [
-        ("-V", "kiln \(KilnVersion.current)"), ("--version", "kiln \(KilnVersion.current)"),
+        ("-V", Build.version), ("--version", Build.version),
         ("-h", "memcached's options"), ("-vh", "memcached's options"), ("-i", "Apache License"),
     ])
     func asksForTextAreCleanExits(_ line: String, _ text: String) throws {

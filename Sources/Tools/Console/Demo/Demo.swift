@@ -4,12 +4,15 @@ import Glibc
 public struct Demo {
     private let cluster: LocalCluster
     private let seconds: Int
+    private let timesReads: Bool
 
     /// Runs the demo, in which each load phase lasts `seconds`, and then stops all its processes.
-    public static func run(seconds: Int) throws(ConsoleError) {
+    ///
+    /// Pass false for `timesReads` if this executable's latencies say nothing about Kiln's.
+    public static func run(seconds: Int, timesReads: Bool) throws(ConsoleError) {
         let cluster = try LocalCluster()
         defer { cluster.end() }
-        try Demo(cluster: cluster, seconds: seconds).tell()
+        try Demo(cluster: cluster, seconds: seconds, timesReads: timesReads).tell()
     }
 
     /// Runs the steps, each of which returns what it has found, and ends with those findings.
@@ -18,7 +21,7 @@ public struct Demo {
         let victim = try cluster.leader()
         let other = victim == 1 ? 2 : 1
         findings += try tellOfDeath(of: victim, asking: other)
-        findings += try NearDemo(cluster: cluster).tell(writing: other)
+        findings += try NearDemo(cluster: cluster, timesReads: timesReads).tell(writing: other)
         try stay(asking: other)
         try say("Stopping everything. The demo has shown:")
         for finding in findings { try Terminal.write("- \(finding)\n") }

@@ -4,6 +4,7 @@ import LoadGenerator
 /// The step of `kiln demo` in which a program reads a key from a near node's shared memory.
 struct NearDemo {
     let cluster: LocalCluster
+    let timesReads: Bool
 
     private static let key = "banner"
     /// The numbers of timed reads, which take a few milliseconds each way.
@@ -20,8 +21,10 @@ struct NearDemo {
         let client = try near { () throws(LoadError) in try NearClient(path: cluster.nearPath(1)) }
         let reads = try near { () throws(LoadError) in try client.awaitCopy(Self.key) }
         try Terminal.write("After \(counted(reads, "read")), the key is in shared memory.\n")
-        let network = duration(nanoseconds: try timeNetwork(number))
-        let memory = duration(nanoseconds: try timeMemory(client))
+        let reading =
+            timesReads
+            ? try compareReads(of: client, withNode: number)
+            : "A program read a key from shared memory."
         let update = "sale is over"
         try cluster.show(["set", Self.key, update], asking: number, isQuiet: true)
         let value = try near { () throws(LoadError) in try client.read(Self.key) }
@@ -29,9 +32,18 @@ struct NearDemo {
         try Terminal.write("The program's next read returns \(shown).\n")
         let outcome = value == Array(update.utf8) ? "returned" : "did NOT return"
         return [
-            "A read took \(memory) from shared memory, and \(network) over TCP.",
+            reading,
             "After a write through another node, the next read \(outcome) the new value.",
         ]
+    }
+
+    /// Times both kinds of read, and returns the finding.
+    private func compareReads(
+        of client: NearClient, withNode number: Int
+    ) throws(ConsoleError) -> String {
+        let network = duration(nanoseconds: try timeNetwork(number))
+        let memory = duration(nanoseconds: try timeMemory(client))
+        return "A read took \(memory) from shared memory, and \(network) over TCP."
     }
 
     /// Returns the median nanoseconds of a read from a cluster node.

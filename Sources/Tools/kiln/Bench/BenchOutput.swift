@@ -39,6 +39,7 @@ struct ScenarioOutput: ParsableArguments {
         _ scenario: () throws(LoadError) -> Result,
         show: ((Result) throws(ConsoleError) -> Void)? = nil
     ) throws {
+        if let warning = Build.warning { printError("kiln: \(warning)") }
         let result = try reportingLoad(scenario)
         endProgress()
         try reporting { () throws(ConsoleError) in

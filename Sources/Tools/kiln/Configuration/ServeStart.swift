@@ -68,6 +68,7 @@ struct ServeStart {
         // Add warnings only for a valid configuration, because an invalid one fails with an error
         // below.
         if (try? node.validate()) != nil { warnings += Self.warnings(for: node) }
+        if let warning = Build.warning { warnings.append(warning) }
         for warning in warnings { logger.warning("\(warning)") }
         var inForce = settings ?? readSettings()
         let unused: Set<String> = hasClientPort ? [] : ["listen", "port"]
