@@ -17,7 +17,7 @@ struct Arguments {
           --fault NAME     plant this bug, or all in turn: each must be found, and the seed that
                            finds it must pass without it; list prints the names
           --backups        every cluster backs up some keys
-          --guests         two near nodes that are no members take part
+          --guests         every cluster has two guests (default: a third of the seeds)
           --flash          every node has a disk for evicted values, which is slow and fails
           --follow KIND    every cluster follows functions of this kind: ring, mod, jump,
                            rendezvous or rules (default: the seed decides, also on none)

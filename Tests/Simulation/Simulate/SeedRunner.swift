@@ -33,7 +33,8 @@ struct SeedRunner {
             : arguments.hasBackups
                 ? CoverageEvent.backups
                 : arguments.followedKind.map { _ in CoverageEvent.following }
-        let guests = arguments.hasGuests ? CoverageEvent.guests : []
+        let drawsGuests = arguments.simulated == .cluster && required == nil
+        let guests = arguments.hasGuests || drawsGuests ? CoverageEvent.guests : []
         let usual = arguments.hasGuests ? [] : arguments.simulated.expectedCoverage
         let missing = ((required ?? usual) + guests).filter {
             coverage[$0] == 0

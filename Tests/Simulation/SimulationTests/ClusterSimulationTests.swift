@@ -33,6 +33,14 @@ import Testing
         #expect(SimulatedProtocol.cluster.run(options).violation == nil)
     }
 
+    @Test(arguments: [1, 2, 3] as [UInt64])
+    func aThirdOfTheSeedsOfEachSizeHaveGuests(sizes: UInt64) {
+        for size in 0..<sizes {
+            let seeds = (1...18 * sizes).filter { $0 % sizes == size }
+            #expect(seeds.count { SimulationOptions(seed: $0).usesGuests } == 6)
+        }
+    }
+
     @Test func aSeedGivesTheSameRunTwice() {
         let options = SimulationOptions(seed: 11, nodes: 3, seconds: 5)
         let first = SimulatedProtocol.cluster.run(options)

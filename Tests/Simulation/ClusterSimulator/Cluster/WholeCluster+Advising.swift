@@ -43,7 +43,7 @@ extension WholeCluster {
             hotKeys[owner].keys.append(.init(hash: hash, holders: holders))
         }
         loop.router.learn(hotKeys)
-        guard options.hasGuests, let own = table.ownIndex else { return }
+        guard options.usesGuests, let own = table.ownIndex else { return }
         let hot = keys.indices.filter { key in hotKeys[own].keys.contains { $0.hash == hashes[key] }
         }
         loop.router.handleMail(.ownHotKeys(hot.map { keys[$0] }))

@@ -18,10 +18,14 @@ public struct SimulationOptions: Sendable {
     public var hasBackups = false
     /// True if every simulated node has a disk for evicted values.
     public var hasFlash = false
-    /// True if near nodes that are no members take part during the faults.
+    /// True if every simulated cluster has guests; otherwise the seed decides.
     public var hasGuests = false
+    /// True if near nodes that are no members take part during the faults.
+    ///
+    /// A third of the seeds have them, whichever of two or three cluster sizes a seed gets.
+    var usesGuests: Bool { hasGuests || seed % 9 >= 6 }
     /// The number of members and guests.
-    var machines: Int { nodes + (hasGuests ? ClusterGuest.count : 0) }
+    var machines: Int { nodes + (usesGuests ? ClusterGuest.count : 0) }
 
     /// Creates the options for one run.
     public init(

@@ -1,5 +1,5 @@
-// Near nodes that are no members (`--guests`). They run the same routers as the members, and start,
-// stop, die, pause and lose links on top of all other faults.
+// Near nodes that are no members. They run the same routers as the members, and start, stop, die,
+// pause and lose links on top of all other faults.
 import Coherence
 import ControlPlane
 import DataPlane
@@ -245,7 +245,7 @@ extension WholeCluster {
 
     /// Checks that the guests of a healed cluster have its table and serve, and then stops them.
     mutating func retireGuests() throws(Finding) {
-        guard options.hasGuests, let epoch = topologies.keys.max() else { return }
+        guard options.usesGuests, let epoch = topologies.keys.max() else { return }
         let end = world.now + ClusterSimulation.tables
         for node in nodes.guests {
             while node.process.map({ isServing($0, on: node, since: epoch) }) != true {

@@ -10,7 +10,7 @@ import Routing
 extension WholeCluster {
     /// Gives about half of the nodes the previous release, in some seeds.
     mutating func assignReleases() {
-        guard keeping.chance(permille: 300), !backups.isUsed, !options.hasGuests else { return }
+        guard keeping.chance(permille: 300), !backups.isUsed, !options.usesGuests else { return }
         for node in nodes where keeping.chance(permille: 500) {
             node.protocolVersion = PeerVersions.oldest
         }
