@@ -9,7 +9,8 @@ import pytest
 
 from blackbox import forwarded
 from blackbox.certificates import Authority, tls_options
-from blackbox.network import isolate_this_process
+from blackbox.network import isolate_this_process, reason_to_skip
+from blackbox.recommended import RecommendedCluster
 from blackbox.servers import LOGIN, Server, failed_assertions, kiln_binary, kind_under_test
 from blackbox.timing import IDLE, LOADED, Timing
 
@@ -58,6 +59,14 @@ def pytest_report_header(config: pytest.Config) -> str:
 def timing(request: pytest.FixtureRequest) -> Timing:
     """Runs a test twice: for its behaviour on any machine, and for its latencies on an idle one."""
     return request.param
+
+
+@pytest.fixture(scope="session")
+def recommended() -> type[RecommendedCluster]:
+    """Starts a cluster from the files of `kiln init`. Use it unless the test is about another setup."""
+    if reason := reason_to_skip():
+        pytest.skip(reason)
+    return RecommendedCluster
 
 
 @pytest.fixture(scope="session")

@@ -1,6 +1,7 @@
 """Clusters whose nodes have a network namespace each, so that the way between them can be cut."""
 
 import ctypes
+import itertools
 import os
 import shutil
 import subprocess
@@ -16,6 +17,7 @@ from .wire import Connection
 _LIBC = ctypes.CDLL(None, use_errno=True)
 _CLONE_NEWNET = 0x4000_0000
 _NETWORK = "10.77.0"
+_NETWORKS = itertools.count()
 
 
 def reason_to_skip() -> str | None:
@@ -61,8 +63,9 @@ class Network:
     """A bridge in a namespace of its own, where clients are, and a namespace for each node."""
 
     def __init__(self, count: int):
-        self.hub = f"kiln{os.getpid()}hub"
-        self.names = [f"kiln{os.getpid()}n{number}" for number in range(count)]
+        self._prefix = f"kiln{os.getpid()}-{next(_NETWORKS)}"
+        self.hub = f"{self._prefix}hub"
+        self.names = [f"{self._prefix}n{number}" for number in range(count)]
         self._made: list[str] = []
         self._detour: subprocess.Popen[bytes] | None = None
         try:
@@ -80,7 +83,7 @@ class Network:
     def add_node(self) -> int:
         """Connects one more namespace, and returns its number."""
         number = len(self.names)
-        self.names.append(f"kiln{os.getpid()}n{number}")
+        self.names.append(f"{self._prefix}n{number}")
         self._connect(number, self.names[number])
         return number
 
@@ -129,6 +132,18 @@ class Network:
         for name in [*self.names[:number], *self.names[number + 1 :], self.hub]:
             self._inside(name, f"nft add rule inet cut input ip saddr {self.address(number)} drop")
 
+    def interrupt(self, number: int, milliseconds: int) -> None:
+        """Drops all packets between one node and the other nodes for a moment, which the kernel times. Returns at once."""
+        rules = f"""
+            table bridge moment
+            delete table bridge moment
+            table bridge moment {{
+                set ports {{ type ifname; flags timeout; elements = {{ "node{number}" timeout {milliseconds}ms }}; }}
+                chain forward {{ type filter hook forward priority 0; iifname @ports drop; oifname @ports drop; }}
+            }}
+        """
+        subprocess.run(["ip", "netns", "exec", self.hub, "nft", "-f", "-"], input=rules, text=True, check=True)
+
     def block_datagrams(self) -> None:
         """UDP reaches no node any more, TCP does."""
         for name in self.names:
@@ -174,9 +189,9 @@ class Network:
             self._inside(name, "nft flush chain inet cut input")
 
     @contextmanager
-    def inside(self) -> Iterator[None]:
-        """Sockets that this thread opens are in the hub, where clients are."""
-        there = Path("/run/netns") / self.hub
+    def inside(self, number: int | None = None) -> Iterator[None]:
+        """Sockets that this thread opens are in the hub, where clients are, or else on a node's machine."""
+        there = Path("/run/netns") / (self.hub if number is None else self.names[number])
         with Path("/proc/thread-self/ns/net").open() as home, there.open() as hub:
             self._enter(hub.fileno())
             try:
@@ -224,7 +239,7 @@ class NetworkNode(Node):
 
     def connect(self, timeout: float = 20.0) -> Connection:
         with self.network.inside():
-            return Connection(self.address, timeout)
+            return super().connect(timeout)
 
     def cli(self, *words: str) -> list[str]:
         """Returns the command line of an administrator on this node's machine; the node needs `LOOPBACK`."""

@@ -14,6 +14,7 @@ import signal
 import ssl
 import subprocess
 import tempfile
+from collections.abc import Sequence
 from pathlib import Path
 
 from .waiting import wait_until
@@ -61,6 +62,8 @@ class Server:
     sees_clients_at = "127.0.0.1"
     #: The address that it listens on. A test that needs a fixed port chooses another one.
     loopback = "127.0.0.1"
+    #: The prefix with which a command reaches this server and may administer it.
+    operator: Sequence[str] = ()
 
     def __init__(
         self,
@@ -97,14 +100,17 @@ class Server:
                 preexec_fn=self._prepare_child,
             )
         try:
-            if unix_socket is None:
-                self.port = wait_until(self._read_port, f"{kind} names its port")
-                wait_until(self._accepts, f"{kind} accepts on port {self.port}")
-            else:
-                wait_until(lambda: is_listening(unix_socket), f"{kind} listens on {unix_socket}")
+            self._await_start()
         except BaseException:
             self.stop()
             raise
+
+    def _await_start(self) -> None:
+        if (path := self._unix_socket) is None:
+            self.port = wait_until(self._read_port, f"{self.kind} names its port")
+            wait_until(self._accepts, f"{self.kind} accepts on port {self.port}")
+        else:
+            wait_until(lambda: is_listening(path), f"{self.kind} listens on {path}")
 
     @property
     def address(self) -> tuple[str, int]:
@@ -128,9 +134,21 @@ class Server:
 
     def connect(self, timeout: float = 20.0) -> Connection:
         connection = Connection(self.address, timeout, context=self.context)
-        if self.login:
-            assert connection.set(b"login", self.login) == b"STORED"
+        try:
+            if self.login:
+                assert connection.set(b"login", self.login) == b"STORED"
+        except BaseException:
+            connection.close()
+            raise
         return connection
+
+    def command(self, *words: str) -> list[str]:
+        """Returns the command line with which an operator runs `kiln WORDS` against this server."""
+        return [*self.operator, str(kiln_binary()), *words, "--server", self.name]
+
+    def run(self, *words: str, timeout: float = 30.0) -> subprocess.CompletedProcess[str]:
+        """Runs that command to its end."""
+        return subprocess.run(self.command(*words), capture_output=True, text=True, timeout=timeout, check=False)
 
     def is_running(self) -> bool:
         return self.process.poll() is None

@@ -43,3 +43,8 @@ def test_a_long_failure_keeps_the_start_of_its_message_and_the_end_of_its_traceb
     assert "start" in run.stderr
     assert run.stderr.endswith("end\n")
     assert len(run.stderr) < 1_500
+
+
+def test_an_expected_failure_is_named_and_does_not_count_as_passed(tmp_path):
+    run = counted(tmp_path, '<testcase classname="a" name="b"><skipped type="pytest.xfail" message="why"/></testcase>')
+    assert (run.stdout, run.stderr) == ("0 0 1\n", "KNOWN FAULT: a.b: why\n")
