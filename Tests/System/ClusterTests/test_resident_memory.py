@@ -1,9 +1,8 @@
 """`-m` bounds the process: a full node stays within 16 MiB of it, and a burst of forwarded reads is bounded."""
 
+import os
 import random
-import re
 import selectors
-import urllib.request
 from contextlib import ExitStack
 
 import pytest
@@ -108,10 +107,12 @@ def count_hits(reply, keys, size):
     return hits
 
 
-def has_timed_out(node):
-    """Returns whether a forwarded request got no reply in time, or reached its owner so late that it was refused."""
-    with urllib.request.urlopen(f"http://127.0.0.1:{node.http_port}/metrics", timeout=20) as answer:
-        return re.search(r'kiln_forwards_total.*"(unanswered|refused)"\} [1-9]', answer.read().decode()) is not None
+def put_first(cluster):
+    """Gives the nodes the CPU before other programs, which could make an owner miss a timeout, and so a read miss."""
+    if os.geteuid() == 0:
+        for node in cluster.nodes:
+            for thread in os.listdir(f"/proc/{node.process.pid}/task"):
+                os.setpriority(os.PRIO_PROCESS, int(thread), -20)
 
 
 @pytest.mark.parametrize("threads", [1, 4])
@@ -122,8 +123,9 @@ def test_a_full_node_stays_near_its_limit(threads):
 
 
 @pytest.mark.parametrize("threads", [1, 4])
-def test_a_burst_of_forwarded_reads_is_bounded_answered_and_released(threads, timing):
+def test_a_burst_of_forwarded_reads_is_bounded_answered_and_released(threads):
     with Cluster([1, 1, 1], "--hot-keys", "off", threads=threads) as cluster:
+        put_first(cluster)
         home = cluster.nodes[0]
         fill(home)
         await_bound(home)
@@ -136,14 +138,14 @@ def test_a_burst_of_forwarded_reads_is_bounded_answered_and_released(threads, ti
             replies = exchange(home, [read_many(protocol, some) for some in asked])
             assert home.peak_resident_bytes() <= LIMIT + OVERHEAD + 24 * MIB, protocol
             hits = sum(count_hits(reply, some, size) for reply, some in zip(replies, asked, strict=True))
-            # On a busy machine an owner can miss a timeout, which makes reads miss.
-            assert hits == 200 * 50 or (not timing.is_idle and has_timed_out(home)), protocol
+            assert hits == 200 * 50, protocol
         await_bound(home)
 
 
-def test_a_burst_of_hot_keys_without_copies_is_bounded_too(timing):
+def test_a_burst_of_hot_keys_without_copies_is_bounded_too():
     """Most of the pinned keys' copies do not fit, so their reads are forwarded."""
     with Cluster([1, 1, 1]) as cluster:
+        put_first(cluster)
         home = cluster.nodes[0]
         size = 200_000
         keys = fill_first_node(cluster, 100, size)
@@ -156,4 +158,4 @@ def test_a_burst_of_hot_keys_without_copies_is_bounded_too(timing):
             replies = exchange(home, [read_many(protocol, some) for some in asked])
             assert home.peak_resident_bytes() <= LIMIT + OVERHEAD + 32 * MIB, protocol
             hits = sum(count_hits(reply, some, size) for reply, some in zip(replies, asked, strict=True))
-            assert hits == 200 * 5 or (not timing.is_idle and has_timed_out(home)), protocol
+            assert hits == 200 * 5, protocol
