@@ -67,6 +67,12 @@ class Service(NetworkNode):
         Server.__init__(self, "kiln", *flags, descriptors=descriptors, **options)
         self.peer_port = 21211
 
+    def command(self, *words: str) -> list[str]:
+        if self.login or not self.operator:
+            return super().command(*words)
+        # Without accounts, only the node's own machine has an administrator's rights.
+        return self.cli(*words)
+
     def metrics(self) -> str:
         """Returns the page /metrics, which only the node's own machine can reach."""
         login = base64.b64encode(self.login.replace(b" ", b":", 1)).decode()

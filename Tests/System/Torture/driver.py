@@ -24,12 +24,11 @@ LONGEST_WAIT_SECONDS = 300.0
 
 
 class Driver:
-    """One run, with faults out of ``faults``; those in ``apart`` need namespaces."""
+    """One run, with faults out of ``faults``."""
 
-    def __init__(self, options: argparse.Namespace, faults: dict[str, tuple[Fault, float, float]], apart: Collection[str]):
+    def __init__(self, options: argparse.Namespace, faults: dict[str, tuple[Fault, float, float]]):
         self.options = options
         self.faults = dict(faults)
-        self.apart = apart
         self.draw = random.Random(options.seed)
         self.violations: list[Violation] = []
         self.begin = time.monotonic()
@@ -49,7 +48,7 @@ class Driver:
             yield None
             return
         traffic = HashedTraffic(world, self.draw.getrandbits(60))
-        others = [name for name in self.options.fault or [] if name != CROSS] or self.possible(world)
+        others = [name for name in self.options.fault or [] if name != CROSS] or list(self.faults)
         self.crossings = Crossings(traffic, [self.faults[name][0] for name in others])
         self.faults[CROSS] = (self.crossings.cross, 0.5, 4)
         traffic.start()
@@ -65,13 +64,9 @@ class Driver:
         self.violations += self.crossings.violations
         self.say(self.crossings.summary)
 
-    def possible(self, world: World) -> list[str]:
-        """Returns the names of the faults that this machine can inject."""
-        return [name for name in self.faults if world.is_apart or name not in self.apart]
-
-    def deck(self, world: World) -> list[str]:
+    def deck(self) -> list[str]:
         """All faults once, in any order."""
-        names = self.options.fault or self.possible(world)
+        names = self.options.fault or list(self.faults)
         return self.draw.sample(names, len(names))
 
     def break_once(self, world: World, name: str, seconds: float | None = None) -> bool:

@@ -17,7 +17,7 @@ Fault = Callable[[World, random.Random], Iterator[str]]
 
 
 def kill(world: World, draw: random.Random) -> Iterator[str]:
-    """kill -9; the node starts again with what is on its disk."""
+    """kill -9; the node starts again with its disk and its memory file."""
     number = draw.randrange(len(world.nodes))
     world.nodes[number].kill()
     yield f"n{number} killed"
@@ -62,7 +62,7 @@ def restart_in_place(world: World, draw: random.Random) -> Iterator[str]:
 def jump(world: World, draw: random.Random) -> Iterator[str]:
     """A node starts again on a machine whose clocks show something else."""
     number = draw.randrange(len(world.nodes))
-    world.nodes[number].kill()
+    world.power_off(number)
     world.clock_seconds[number] = draw.choice([0, 3_600, 1_000_000, 100_000_000])
     yield f"n{number} killed, its clocks begin {world.clock_seconds[number]} s later"
     world.restart(number)
@@ -199,8 +199,6 @@ FAULTS: dict[str, tuple[Fault, float, float]] = {
     "fill-disk": (fill_disk, 1, 4),
     "kill-two": (kill_two, 0.2, 3),
 }
-#: What needs namespaces, and with them root.
-APART = {"split", "part", "deafen", "lose", "delay", "jump", "fill-disk", "starve"}
 
 
 @contextmanager

@@ -19,7 +19,7 @@ from pathlib import Path
 from blackbox.servers import REPOSITORY
 from blackbox.wire import ServerClosed
 from driver import Driver, parse, parser, set_switches
-from faults import APART, FAULTS, Fault, stopped
+from faults import FAULTS, Fault, stopped
 from near_board import KEYS, PINNED, READER, Board, Writer, flush
 from violations import Kind, Violation
 from world import World
@@ -79,7 +79,6 @@ NEAR_FAULTS: dict[str, tuple[Fault, float, float]] = {
     "cut-near": (cut_near, 0.2, 3),
     "shift-near": (shift_near, 0.5, 1),
 } | {name: fault for name, fault in FAULTS.items() if name not in ("jump", "fill-disk")}
-NEAR_APART = APART | {"cut-near", "shift-near"}
 
 
 class Programs:
@@ -152,7 +151,7 @@ class NearTorture(Driver):
     """One run."""
 
     def __init__(self, options: argparse.Namespace):
-        super().__init__(options, NEAR_FAULTS, NEAR_APART)
+        super().__init__(options, NEAR_FAULTS)
         # How soon owners heal is judged where they have the processors to themselves.
         self.serving_seconds = self.whole_seconds = HEALING_SECONDS
 
@@ -203,7 +202,7 @@ class NearTorture(Driver):
         deck: list[str] = []
         end = time.monotonic() + self.options.time
         while self.await_reads(world, board) and (time.monotonic() < end or sum(board.hits()) < self.options.reads):
-            deck = deck or self.deck(world)
+            deck = deck or self.deck()
             if board.total("WRONG") or not self.break_once(world, deck.pop()):
                 return
 

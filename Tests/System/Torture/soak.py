@@ -65,9 +65,7 @@ def load(world: World, seconds: float) -> subprocess.Popen[str]:
     command += ["--ratio", "3:7", "--key-count", "400000", "--value-size", "10-4000", "--ttl", "300"]
     # Without a warm-up its seconds are those of the diary.
     command += ["--rate", "8000", "--warmup", "0", "--on-error", "continue", "--quiet", "-o", "json"]
-    if world.network:
-        command = ["ip", "netns", "exec", world.network.hub, *command]
-    return subprocess.Popen(command, stdout=subprocess.PIPE, text=True)
+    return subprocess.Popen(["ip", "netns", "exec", world.network.hub, *command], stdout=subprocess.PIPE, text=True)
 
 
 def residents(world: World) -> list[Resident]:
@@ -136,7 +134,7 @@ class Soak:
         return time.monotonic() - self.began
 
     def run(self) -> int:
-        with World(4) as world:
+        with World(4, init=["--server-list", "--trusted-network"]) as world:
             steady = world.nodes[:-1]
             self.samples, self.files = [[] for _ in steady], [[] for _ in steady]
             clients = residents(world)

@@ -12,7 +12,7 @@ from checker import check
 from clients import Client
 from crossings import CROSS, HashedTraffic, HashingClient
 from driver import Driver, parse, parser, set_switches
-from faults import APART, FAULTS
+from faults import FAULTS
 from guards import Guard, check_fences, check_locks
 from history import Operation
 from kept_items import MEMORY_FILE_FAULTS, SAVE_TO_FAULTS, Witnesses
@@ -33,7 +33,7 @@ class Torture(Driver):
     """One run."""
 
     def __init__(self, options: argparse.Namespace):
-        super().__init__(options, faults_of(options), APART)
+        super().__init__(options, faults_of(options))
         self.counts = {"operations": 0, "unknown": 0, "misses": 0, "hits": 0}
         #: The reads that each process of a near node has served from its copies, by its process ID.
         self.near_reads: dict[int, int] = {}
@@ -50,10 +50,9 @@ class Torture(Driver):
             has_memory_files=options.memory_file,
             saves=options.save_to,
             backs_up=options.backups,
+            has_server_lists=options.follow,
         ) as world:
             witnesses = Witnesses(world)
-            if not world.is_apart:
-                self.say("no rights for namespaces: nodes on loopback, without faults of network, disk and clocks")
             clients: list[Client] = []
             guards: list[Guard] = []
             try:
@@ -108,7 +107,7 @@ class Torture(Driver):
         time.sleep(1)
         # Each fault that was asked for by name happens at least once.
         while (time.monotonic() < end or faults < len(self.options.fault or [])) and not self.violations:
-            deck = deck or self.deck(world)
+            deck = deck or self.deck()
             fault = deck.pop()
             witnesses.write()
             if not self.break_once(world, fault):
@@ -128,10 +127,10 @@ class Torture(Driver):
         if not self.options.long_faults:
             yield
             return
-        # Both warnings are right: the nodes ask for no login, and only some clients hash.
-        ignored = {"security", "freshness"} if self.options.follow else {"security"}
+        # That warning is right, because only some clients hash.
+        ignored = {"freshness"} if self.options.follow else set()
         judge = StatusJudge(world, [one for one in clients if not isinstance(one, HashingClient)], ignored)
-        names = [name for name in LONG_FAULTS if name in (self.options.fault or self.possible(world))]
+        names = [name for name in LONG_FAULTS if name in (self.options.fault or self.faults)]
         if not self.options.follow:
             # Outages pause this learning, and the status rightly warns until it is done.
             wait_until(lambda: world.nodes[0].verb("clients")["routing"] == "any-node", "the clients are known", 120)
@@ -186,7 +185,7 @@ def main(arguments: list[str]) -> int:
     words.add_argument("-t", "--threads", type=int, default=2, help="event loops of each node")
     words.add_argument("--clients", type=int, default=16)
     words.add_argument("--pause", type=float, default=0.004, help="a client's mean pause between requests, in seconds")
-    words.add_argument("--memory-file", action="store_true", help="nodes keep their items in a memory file")
+    words.add_argument("--memory-file", action="store_true", help="memory files are in a directory, not in systemd's store")
     words.add_argument("--save-to", action="store_true", help="nodes save their items when they stop")
     words.add_argument("--backups", action="store_true", help="all keys are backed up, and must survive one machine's faults")
     words.add_argument("--long-faults", type=int, default=0, help="judge kiln status, and end with this many long faults")

@@ -1,17 +1,18 @@
-"""The nodes that are broken: each with a network, a disk and clocks of its own where the system lets us."""
+"""The nodes that are broken: each with a network, a disk and clocks of its own."""
 
 import ctypes
 import os
 import signal
 import subprocess
+import sys
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 
-from blackbox.cluster import Cluster, Node
-from blackbox.network import LOOPBACK, Network, NetworkNode, reason_to_skip
-from blackbox.servers import kiln_binary
+from blackbox.cluster import Node
+from blackbox.network import reason_to_skip
+from blackbox.recommended import RecommendedCluster
 from blackbox.wire import ServerClosed
 
 _LIBC = ctypes.CDLL(None, use_errno=True)
@@ -21,29 +22,22 @@ _CPU_GROUPS = Path("/sys/fs/cgroup/cpu")
 DISK_BYTES = 48 << 20
 
 
-class TortureNode(NetworkNode):
-    """A node whose clocks may begin somewhere else."""
-
-    def __init__(self, network: Network, number: int, clock_seconds: int, *flags: str):
-        self._clock_seconds = clock_seconds
-        super().__init__(network, number, *LOOPBACK, *flags)
-
-    def _prepare_child(self) -> None:
-        super()._prepare_child()
-        if self._clock_seconds == 0:
-            return
-        if _LIBC.unshare(_CLONE_NEWTIME) != 0:
-            raise OSError(ctypes.get_errno(), "no time namespaces")
-        offsets = "".join(f"{clock} {self._clock_seconds} 0\n" for clock in ("monotonic", "boottime"))
-        with open("/proc/self/timens_offsets", "w") as file:
-            file.write(offsets)
-        with open("/proc/self/ns/time_for_children") as space:
-            if _LIBC.setns(space.fileno(), _CLONE_NEWTIME) != 0:
-                raise OSError(ctypes.get_errno(), "setns")
+def shift_clocks(seconds: int) -> None:
+    """Makes the clocks of the calling process begin so much later."""
+    if seconds == 0:
+        return
+    if _LIBC.unshare(_CLONE_NEWTIME) != 0:
+        raise OSError(ctypes.get_errno(), "no time namespaces")
+    offsets = "".join(f"{clock} {seconds} 0\n" for clock in ("monotonic", "boottime"))
+    with open("/proc/self/timens_offsets", "w") as file:
+        file.write(offsets)
+    with open("/proc/self/ns/time_for_children") as space:
+        if _LIBC.setns(space.fileno(), _CLONE_NEWTIME) != 0:
+            raise OSError(ctypes.get_errno(), "setns")
 
 
-class World(Cluster):
-    """A cluster that takes its time to be whole again after each fault."""
+class World(RecommendedCluster):
+    """A cluster from `kiln init` that takes its time to be whole again after each fault."""
 
     def __init__(
         self,
@@ -55,16 +49,18 @@ class World(Cluster):
         has_memory_files: bool = False,
         saves: bool = False,
         backs_up: bool = False,
+        has_server_lists: bool = False,
+        init: Sequence[str] = (),
     ):
         """Starts ``count`` nodes; the last ``near`` of them own nothing and share their memory with programs."""
-        self.is_apart = reason_to_skip() is None
-        self.network = Network(count) if self.is_apart else None
+        if reason := reason_to_skip():
+            sys.exit(f"the torture tests cannot run here: {reason}")
         self.clock_seconds = dict.fromkeys(range(count), 0)
         self.near = range(count - near, count)
         #: The near nodes that connect like clients, and the number of their processes so far.
         self.guests = range(0) if near_members else self.near
         self._guest_starts = 0
-        self.memory = memory
+        #: True if the memory files are in a directory, where a process that does not use one leaves it alone.
         self.has_memory_files = has_memory_files
         self.saves = saves
         self.backs_up = backs_up
@@ -82,47 +78,43 @@ class World(Cluster):
         self.pauses: list[tuple[int, float, float]] = []
         #: The number of restarts in place that succeeded.
         self.restarts_in_place = 0
+        # `kiln init` refuses to back up all keys, and writes no near node's folder for clients with a server list.
+        flags = ["--backup", "*"] * backs_up + ["--after-outage", "auto"] * has_server_lists
+        super().__init__(count - near, *flags, init=init, threads=threads, memory=memory)
         try:
-            super().__init__([0 if number in self.near else 1 for number in range(count)], threads=threads)
+            for number in self.near:
+                self.add_near_machine(f"n{number}", holds_socket=False)
+                self.nodes.append(self._start(number))
+            self.await_ring(count)
         except BaseException:
-            self._clear()
+            self.stop()
             raise
 
     def _start(self, number: int) -> Node:
-        flags = ["-t", str(self.threads), "-m", str(self.memory), "-c", "512"]
-        if number in self.near:
-            # As `kiln near` has it: what starts again is another node.
-            flags += ["--weight", "0", "-s", str(self.socket(number)), "-a", "777", "--near-memory", "8"]
-        else:
-            flags += ["--data-dir", str(self.disk(number))]
-            if self.backs_up:
-                flags += ["--backup", "*"]
-            if self.has_memory_files and number not in self.without_files:
-                flags += ["--memory-file", str(self.memory_path(number))]
-            if self.saves and number not in self.without_files:
-                flags += ["--save-to", str(self.directory / f"n{number}.items")]
-        if number in self.guests:
-            return self._start_guest(number, flags)
-        flags += ["--node-name", f"n{number}"]
-        others = [node.peer for node in self.live()]
-        if others:
-            flags += ["--join", ",".join(others)]
-        if self.network is None:
-            return Node("--peer-listen", "127.0.0.1:0", *flags)
-        key = self.directory / "cluster.key"
-        if not key.exists():
-            key.write_text("5a" * 32)
-            key.chmod(0o600)
-        return TortureNode(self.network, number, self.clock_seconds[number], "--cluster-key-file", str(key), *flags)
+        self.machines[f"n{number}"].prepare_process = lambda: shift_clocks(self.clock_seconds[number])
+        return self._start_near_node(number) if number in self.near else super()._start(number)
 
-    def _start_guest(self, number: int, flags: list[str]) -> Node:
-        # Owners ban a guest by its name, so with one name it would get no copies for most of a run.
-        self._guest_starts += 1
-        flags = [*flags, "--node-name", f"n{number}-{self._guest_starts}"]
-        flags += ["--servers", ",".join(node.name for node in self.members)]
-        if self.network is None:
-            return Node(*flags)
-        return TortureNode(self.network, number, self.clock_seconds[number], *flags)
+    def launch(self, number: int, flags: list[str]) -> Node:
+        self.disk(number)
+        if self.has_memory_files and number not in self.without_files:
+            flags += ["--memory-file", str(self.memory_path(number))]
+        if self.saves and number not in self.without_files:
+            flags += ["--save-to", str(self.directory / f"n{number}.items")]
+        return super().launch(number, flags)
+
+    def _start_near_node(self, number: int) -> Node:
+        machine, flags = self.machines[f"n{number}"], ["-t", str(self.threads), "--near-memory", "8"]
+        if number in self.guests:
+            # Owners ban a guest by its name, so with one name it would get no copies for most of a run.
+            self._guest_starts += 1
+            flags += ["--node-name", f"n{number}-{self._guest_starts}"]
+        else:
+            owners = ",".join(node.peer for node in self.nodes[: self.near.start])
+            key = self.machines["n0"].settings.with_name("cluster.key")
+            machine.settings.write_text(f"join = {owners}\ncluster-key-file = {key}\n")
+        near = self.start_near_node(machine, *flags)
+        near.await_serving()
+        return near
 
     @property
     def members(self) -> list[Node]:
@@ -142,25 +134,21 @@ class World(Cluster):
         super().restart(number)
 
     def command(self, number: int, *words: str) -> list[str]:
-        """Returns the command line with which an operator on a node's machine runs `kiln WORDS`."""
-        node = self.nodes[number]
-        if isinstance(node, NetworkNode):
-            return node.cli(*words)
-        return [str(kiln_binary()), *words, "--server", node.name]
+        """Returns the command line with which an operator runs `kiln WORDS` against a node."""
+        return self.nodes[number].command(*words)
 
     def socket(self, number: int) -> Path:
         """Returns the path at which programs find a near node."""
-        return self.directory / f"n{number}.sock"
+        return self.nodes[number].path
 
     def memory_path(self, number: int) -> Path:
         """Returns the path of a node's memory file, which is too large for the node's own disk."""
         return self.directory / f"n{number}.memory"
 
     def disk(self, number: int) -> Path:
-        """Returns the directory of a node's log: on a small disk of its own, if we may mount one."""
-        disk = self.directory / f"n{number}"
-        if self.is_apart and disk not in self._disks:
-            disk.mkdir()
+        """Returns the directory of a node's log: on a small disk of its own."""
+        disk = self.machines[f"n{number}"].state
+        if disk not in self._disks:
             subprocess.run(["mount", "-t", "tmpfs", "-o", f"size={DISK_BYTES}", "tmpfs", str(disk)], check=True)
             self._disks.append(disk)
         return disk / "data"
@@ -242,8 +230,8 @@ class World(Cluster):
         return None
 
     def stop(self) -> None:
+        self._cleanup.callback(self._clear)
         super().stop()
-        self._clear()
 
     def _clear(self) -> None:
         for group in self._groups:
@@ -255,5 +243,3 @@ class World(Cluster):
                     time.sleep(0.02)  # The last process of the group is still being taken down.
         for disk in self._disks:
             subprocess.run(["umount", "--lazy", str(disk)], check=False)
-        if self.network:
-            self.network.close()
