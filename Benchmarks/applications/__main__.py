@@ -82,7 +82,7 @@ def parse_options(words: list[str] | None = None) -> argparse.Namespace:
         "--kiln-options",
         type=shlex.split,
         default="",
-        help="more options for the nodes, as in --kiln-options='--memory-file {directory}/{node}'",
+        help="more options for the nodes, as in --kiln-options='--save-to {directory}/{node}'",
     )
     add(
         "--backups",
@@ -144,7 +144,7 @@ def plan(options: argparse.Namespace) -> list[Job]:
 
 
 def play_all(jobs: list[Job], processes: int) -> list[Round]:
-    # Each job needs a process to itself, because network namespaces are named after the process.
+    # Each job has a process to itself, because it enters a network namespace and sets variables.
     with multiprocessing.get_context("fork").Pool(min(processes, len(jobs)), stop_on_first_signal) as pool:
         longest_first = sorted(jobs, key=lambda job: -len(job.rounds))
         played = [one for rounds in pool.imap_unordered(run, longest_first) for one in rounds]
@@ -163,12 +163,16 @@ def main() -> None:
     if options.logs:
         options.logs.mkdir(parents=True, exist_ok=True)
     rounds = play_all(jobs, options.jobs)
+    control = [played for played in rounds if played.servers == "memcached"]
     reports = [
-        report_on(chosen, options.apps, options.load, options.ignore_timeouts)
+        report_on(chosen, options.apps, options.load, options.ignore_timeouts, () if way == Way.name else control)
         for way in options.ways
         if (chosen := [played for played in rounds if played.way == way])
     ]
     print("\n\n".join(report.tables for report in reports))
+    not_judged = [report.named(text) for report in reports for text in report.not_judged]
+    if not_judged:
+        print("\nNOT JUDGED:", *not_judged, sep="\n  ")
     missed = {title: found for report in reports for title, found in report.missed.items()}
     for title, found in missed.items():
         print(f"\nMISSED: {title}", *found[:SHOWN_VIOLATIONS], sep="\n  ")
@@ -180,6 +184,7 @@ def main() -> None:
         "violations": {report.named(title): found for report in reports for title, found in report.violations.items()},
         "comparisons": [asdict(one) for report in reports for one in report.comparisons],
         "targets": [asdict(one) for report in reports for one in report.targets],
+        "not_judged": not_judged,
     }
     finish("apps", options, results, not missed)
 

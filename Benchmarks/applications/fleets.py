@@ -1,16 +1,15 @@
 """Three Kiln nodes or three memcached, each in its own network namespace, behind one interface."""
 
 import os
-import subprocess
 from abc import ABC, abstractmethod
 from collections import Counter
 from collections.abc import Sequence
-from pathlib import Path
 from typing import Any
 
 from blackbox.cluster import Node
 from blackbox.faults import await_balance
-from blackbox.network import LOOPBACK, Network, NetworkCluster, NetworkNode
+from blackbox.network import Network
+from blackbox.recommended import RecommendedCluster
 from blackbox.servers import Server
 from blackbox.status import findings
 
@@ -51,6 +50,15 @@ class Fleet(ABC):
     @abstractmethod
     def close(self) -> None: ...
 
+    def kill(self, number: int) -> None:
+        """Kills a server's process."""
+        self.servers[number].process.kill()
+        self.servers[number].process.wait()
+
+    def power_off(self, number: int) -> None:
+        """Kills a server's process, and drops what its machine has in memory."""
+        self.kill(number)
+
     def flush(self) -> None:
         for server in self.servers:
             with server.connect() as connection:
@@ -83,25 +91,25 @@ class Fleet(ABC):
 
 
 class KilnFleet(Fleet):
-    """A cluster with data directories, and with default settings unless `flags` changes them."""
+    """A cluster from `kiln init` with the options `init`; `flags` are added to each node's settings."""
 
-    def __init__(self, directory: Path, flags: Sequence[str]) -> None:
+    def __init__(self, init: Sequence[str], flags: Sequence[str]) -> None:
         super().__init__()
-        key = directory / "cluster.key"
-        key.touch(0o600)
-        key.write_text(os.urandom(32).hex())
-        self._cluster = NetworkCluster(SIZE, key, *LOOPBACK, *flags)
-        self.network = self._cluster.network
+        self.cluster = RecommendedCluster(SIZE, *flags, init=init, threads=1)
+        self.network = self.cluster.network
 
     @property
     def servers(self) -> Sequence[Server]:
-        return self._cluster.nodes
+        return self.cluster.nodes
 
     def restart(self, number: int) -> None:
-        self._cluster.restart(number)
+        self.cluster.restart(number)
+
+    def power_off(self, number: int) -> None:
+        self.cluster.power_off(number)
 
     def restart_in_place(self) -> None:
-        """Runs `kiln restart --all` on the first node's machine."""
+        """Runs `kiln restart --all`."""
         for number in range(SIZE):
             self.save_counts(number)
         self._administer("restart", "--all")
@@ -110,25 +118,25 @@ class KilnFleet(Fleet):
 
     def back_up(self, patterns: list[str]) -> None:
         """Makes these the backed-up keys, and waits until they are protected."""
-        listed = self._cluster.nodes[self.leader()].verb("backup")["prefixes"]
+        listed = self.cluster.nodes[self.leader()].verb("backup")["prefixes"]
         if outdated := [pattern for pattern in listed if pattern not in patterns]:
             self._administer("backup", "--remove", *outdated)
         self._administer("backup", "--force", "--wait", *patterns)
 
     def await_health(self) -> None:
-        await_balance(self._cluster)
+        await_balance(self.cluster)
 
     def leader(self) -> int:
-        return self._cluster.leader()
+        return self.cluster.leader()
 
     def owners(self, keys: list[str]) -> list[int]:
         """Returns the number of the node that owns each key."""
-        found = self._cluster.owners(keys)
+        found = self.cluster.owners(keys)
         return [found[key] for key in keys]
 
     def clients(self) -> dict[str, Any]:
         """Returns the report of `kiln clients`."""
-        return self._cluster.nodes[self.leader()].verb("clients")
+        return self.cluster.nodes[self.leader()].verb("clients")
 
     def follows_clients(self) -> bool:
         return bool(self.clients()["mode"] == "on")
@@ -139,13 +147,12 @@ class KilnFleet(Fleet):
             self._administer("follow", "on")
 
     def _administer(self, *words: str) -> None:
-        """Runs a `kiln` command on the first node's machine, where it has an administrator's rights."""
-        node = self._cluster.nodes[0]
-        assert isinstance(node, NetworkNode)
-        subprocess.run(node.cli(*words), stdout=subprocess.DEVNULL, check=True, timeout=300)
+        done = self.cluster.nodes[0].run(*words, timeout=300)
+        if done.returncode != 0:
+            raise RuntimeError(f"kiln {' '.join(words)} has failed: {done.stderr}")
 
     def close(self) -> None:
-        self._cluster.stop()
+        self.cluster.stop()
 
 
 class NetworkMemcached(Server):

@@ -79,11 +79,12 @@ def counters(socket: Path) -> Counter[str]:
 def measure(options: argparse.Namespace) -> dict[str, float]:
     with ExitStack() as stack:
         directory = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="kiln-apps-")))
-        socket = directory / "near.sock"
-        fleet = stack.enter_context(closing(KilnFleet(directory, [])))
+        way = Near(holds_socket=True)
+        fleet = stack.enter_context(closing(KilnFleet(way.init_options, [])))
         stack.enter_context(fleet.network.inside())
         fleet.await_health()
-        Near(holds_socket=False).start(directory, stack)
+        way.start(fleet, directory, stack)
+        socket = way.path
         use_near_backend(directory, socket)
         site = NearDjango(directory / "django", options.objects)
         stack.callback(site.stop)

@@ -4,12 +4,13 @@ import tempfile
 import time
 from collections import Counter
 from collections.abc import Callable, Iterator
-from contextlib import AbstractContextManager, ExitStack, closing, contextmanager
+from contextlib import AbstractContextManager, ExitStack, contextmanager
 from dataclasses import dataclass, replace
 from pathlib import Path
 
 from blackbox.pausing import pause, resume
 from blackbox.servers import failed_assertions
+from blackbox.units import restart_seconds
 from common.report import progress
 
 from .fleets import SIZE, Fleet, KilnFleet, MemcachedFleet
@@ -74,8 +75,16 @@ Play = Callable[[Stage, int], list[Outage]]
 @contextmanager
 def killed(fleet: Fleet, victim: int) -> Iterator[None]:
     fleet.save_counts(victim)
-    fleet.servers[victim].process.kill()
-    fleet.servers[victim].process.wait()
+    fleet.power_off(victim)
+    yield
+    fleet.restart(victim)
+
+
+@contextmanager
+def crashed(fleet: Fleet, victim: int) -> Iterator[None]:
+    """Only the process dies, so a Kiln node returns with its memory file."""
+    fleet.save_counts(victim)
+    fleet.kill(victim)
     yield
     fleet.restart(victim)
 
@@ -165,6 +174,7 @@ PLAYS: dict[str, Play] = {
     "restart": restart_all,
     "in-place": restart_in_place,
     "kill": fail_one(killed),
+    "crash": fail_one(crashed, restart_seconds("kiln")),
     "pause": fail_one(paused),
     "pause-again": pause_again,
     "stall": fail_one(paused, STALL_SECONDS),
@@ -264,10 +274,11 @@ def run(job: Job) -> list[Round]:
     with ExitStack() as stack:
         directory = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="kiln-apps-")))
         way = Near(job.holds_near_socket) if job.way == Near.name else WAYS[job.way]()
-        flags = [*way.kiln_flags, *(flag.replace("{directory}", str(directory)) for flag in job.kiln_flags)]
-        fleet = stack.enter_context(closing(KilnFleet(directory, flags) if job.servers == "kiln" else MemcachedFleet()))
+        flags = [flag.replace("{directory}", str(directory)) for flag in job.kiln_flags]
+        fleet = KilnFleet(way.init_options, flags) if job.servers == "kiln" else MemcachedFleet()
+        stack.callback(fleet.close)
         stack.enter_context(fleet.network.inside())
-        way.start(directory, stack)
+        way.start(fleet, directory, stack)
         applications = [APPLICATIONS[name](directory / name, way.addresses(job.names)) for name in job.applications]
         for application in applications:
             stack.callback(application.stop)

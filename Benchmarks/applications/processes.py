@@ -12,16 +12,14 @@ from blackbox.servers import PR_SET_PDEATHSIG
 _LIBC = ctypes.CDLL(None)
 
 
-def start_process(
-    command: list[str], log: Path, stdin: int = subprocess.DEVNULL, /, **variables: str
-) -> subprocess.Popen[bytes]:
+def start_process(command: list[str], log: Path, /, **variables: str) -> subprocess.Popen[bytes]:
     """Starts a program in the folder of its log. It does not outlive the calling thread."""
     with log.open("ab") as output:
         return subprocess.Popen(
             command,
             cwd=log.parent,
             env={**os.environ, **variables},
-            stdin=stdin,
+            stdin=subprocess.DEVNULL,
             stdout=output,
             stderr=output,
             preexec_fn=lambda: _LIBC.prctl(PR_SET_PDEATHSIG, signal.SIGKILL),

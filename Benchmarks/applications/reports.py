@@ -1,8 +1,9 @@
 """Collects the figures and verdicts of one way to connect."""
 
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
-from .comparisons import Comparison, compare
+from .comparisons import LEAST_ROUNDS, Comparison, can_compare, compare, sides
 from .records import Round
 from .tables import (
     Row,
@@ -15,9 +16,9 @@ from .tables import (
     table,
     target_table,
 )
-from .targets import Target, targets_of
+from .targets import BACKUP_PLAYS, Target, targets_of
 from .verdicts import RULES
-from .ways import WAYS, Way
+from .ways import WAYS, Near
 
 
 @dataclass(frozen=True)
@@ -31,6 +32,8 @@ class Report:
     violations: dict[str, dict[str, list[str]]]
     comparisons: list[Comparison]
     targets: list[Target]
+    #: The limits that apply to these plays and were not judged, each with the reason.
+    not_judged: list[str]
 
     def named(self, title: str) -> str:
         return f"{WAYS[self.way].title}: {title}"
@@ -60,15 +63,31 @@ class Report:
         parts = [self.results, round_table(self.rounds)]
         if self.violations:
             parts.append(rule_table(self.violations))
-        if self.way == Way.name:
-            parts.append(comparison_table(self.comparisons))
+        parts.append(comparison_table(self.comparisons))
         if self.targets:
             parts.append(target_table(self.targets))
         return "\n\n".join(filter(None, parts))
 
 
-def report_on(rounds: list[Round], applications: list[str], load: float, ignore_timeouts: bool) -> Report:
-    """Evaluates rounds that all have the same way to connect."""
+def limits_not_judged(rounds: list[Round], targets: list[Target], ignore_timeouts: bool) -> Iterator[str]:
+    for target in targets:
+        if target.is_met is None:
+            yield f"{target.title}: needs {target.least_rounds} rounds"
+    for kiln, memcached in sides(rounds):
+        first = kiln[0]
+        # memcached has no near node to kill.
+        if first.play != "near-kill" and not can_compare(kiln, memcached):
+            yield f"{first.play}: the comparisons with memcached: need {LEAST_ROUNDS} rounds on both kinds of server"
+        if first.way == Near.name and first.play in BACKUP_PLAYS and first.backups == "none":
+            yield f"{first.play}: no logout and no stale value with backups: needs --backups recipes"
+    if ignore_timeouts:
+        yield "timeouts: --ignore-timeouts is given"
+
+
+def report_on(
+    rounds: list[Round], applications: list[str], load: float, ignore_timeouts: bool, control: Sequence[Round] = ()
+) -> Report:
+    """Evaluates rounds that all have the same way to connect. `control` has memcached's rounds of another way."""
     way, plays = rounds[0].way, {played.play for played in rounds}
     kinds = dict.fromkeys(played.servers for played in rounds)
     violations = {
@@ -76,5 +95,7 @@ def report_on(rounds: list[Round], applications: list[str], load: float, ignore_
         for rule in RULES
         if rule.application in (None, *applications) and way in rule.ways and plays.intersection(rule.plays)
     }
-    rows, comparisons = summarise(rounds, applications), compare(rounds, applications, load)
-    return Report(way, rounds, rows, violations, comparisons, list(targets_of(rounds)))
+    both, targets = [*rounds, *control], list(targets_of(rounds))
+    rows, comparisons = summarise(rounds, applications), compare(both, applications, load)
+    not_judged = list(limits_not_judged(both, targets, ignore_timeouts))
+    return Report(way, rounds, rows, violations, comparisons, targets, not_judged)

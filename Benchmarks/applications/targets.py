@@ -17,7 +17,7 @@ REPEATED_PAUSES = 3
 RETURNING_PERCENT = 99
 LOGGED_OUT_PERCENT = 5
 #: The faults that backups hide from users.
-BACKUP_PLAYS = ("kill", "pause", "cut")
+BACKUP_PLAYS = ("kill", "crash", "pause", "cut")
 #: The applications whose values are sessions, which the recipes back up.
 SESSION_APPLICATIONS = ("sessions", "ruby")
 

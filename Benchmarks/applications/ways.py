@@ -1,19 +1,16 @@
 """The ways in which applications connect to the servers: a server list, HAProxy, or a near node."""
 
 import re
-import signal
-import socket
 import time
 from contextlib import ExitStack
 from pathlib import Path
 from typing import ClassVar
 
-from blackbox.near import SOCKET_ACTIVATION
 from blackbox.network import Network
-from blackbox.servers import REPOSITORY, kiln_binary
+from blackbox.servers import REPOSITORY
 from blackbox.waiting import wait_until
 
-from .fleets import ADDRESSES, PORT, SIZE
+from .fleets import ADDRESSES, PORT, SIZE, Fleet, KilnFleet
 from .processes import accepts, start_process
 
 MANUAL = REPOSITORY / "docs/using/connecting.md"
@@ -26,14 +23,14 @@ class Way:
 
     name: ClassVar[str] = "list"
     title: ClassVar[str] = "server list"
-    #: The options that the cluster's nodes need.
-    kiln_flags: ClassVar[tuple[str, ...]] = ()
+    #: The options of `kiln init`. Clients that keep their default settings have no TLS and no login.
+    init_options: ClassVar[tuple[str, ...]] = ("--server-list", "--trusted-network")
 
     def addresses(self, names: int) -> list[str]:
         """Returns the clients' list. A single address is listed under this many names."""
         return ADDRESSES
 
-    def start(self, directory: Path, stack: ExitStack) -> None:
+    def start(self, fleet: Fleet, directory: Path, stack: ExitStack) -> None:
         """Starts what is between the clients and the servers, and leaves its cleanup on the stack."""
 
     def log(self) -> str:
@@ -54,12 +51,12 @@ class HAProxy(Way):
 
     name = "haproxy"
     title = "HAProxy"
-    kiln_flags = ("--http-listen", "0.0.0.0:31211")
+    init_options = ("--balancer", "127.0.0.1", "--trusted-network")
 
     def addresses(self, names: int) -> list[str]:
         return [f"127.0.0.{number + 1}:{PORT}" for number in range(names)]
 
-    def start(self, directory: Path, stack: ExitStack) -> None:
+    def start(self, fleet: Fleet, directory: Path, stack: ExitStack) -> None:
         settings, self._log = directory / "haproxy.cfg", directory / "haproxy.log"
         settings.write_text(haproxy_settings())
         # Without -n, HAProxy allocates memory for as many connections as it may open files.
@@ -73,68 +70,43 @@ class HAProxy(Way):
 
 
 class Near(Way):
-    """A near node on the applications' machine. This class plays the part of systemd."""
+    """A near node with the applications' folder of `kiln init`, so with TLS and a login."""
 
     name = "near"
     title = "near node"
+    init_options = ()
 
     def __init__(self, holds_socket: bool) -> None:
         #: True to hold the listening socket as kiln-near.socket does; false to let the node open it.
         self.holds_socket = holds_socket
-        self._listener: socket.socket | None = None
 
     def addresses(self, names: int) -> list[str]:
-        return [f"{self._directory}/{'./' * number}near.sock" for number in range(names)]
+        return [f"{self.path.parent}/{'./' * number}{self.path.name}" for number in range(names)]
 
-    def start(self, directory: Path, stack: ExitStack) -> None:
-        self._directory = directory
-        if self.holds_socket:
-            self._listener = stack.enter_context(socket.socket(socket.AF_UNIX))
-            self._listener.bind(self.addresses(1)[0])
-            self._listener.listen(socket.SOMAXCONN)
-        self._start_process()
-        stack.callback(self.kill)
+    @property
+    def path(self) -> Path:
+        return self._node.path
+
+    def start(self, fleet: Fleet, directory: Path, stack: ExitStack) -> None:
+        assert isinstance(fleet, KilnFleet)
+        self._cluster = fleet.cluster
+        self._node = self._cluster.start_near_node(self._cluster.add_near_machine("web1", self.holds_socket))
         self.await_serving()
 
     def kill(self) -> None:
-        self._process.send_signal(signal.SIGKILL)
-        self._process.wait()
+        self._node.kill()
 
     def start_again(self) -> None:
         """Starts a killed node after the unit's delay."""
-        if not self.holds_socket:
-            time.sleep(OWN_SOCKET_RESTART_SECONDS)
-        self._start_process()
+        machine = self._node.machine
+        time.sleep(machine.unit.restart_seconds if self.holds_socket else OWN_SOCKET_RESTART_SECONDS)
+        self._node = self._cluster.start_near_node(machine)
 
     def await_serving(self) -> None:
-        wait_until(self._answers, lambda: f"the near node serves:\n{self.log()[-2000:]}", 60)
+        self._node.await_serving()
 
     def log(self) -> str:
-        return (self._directory / "near.log").read_text()
-
-    def _start_process(self) -> None:
-        command = [str(kiln_binary().absolute()), "near", ",".join(ADDRESSES), "-s", self.addresses(1)[0]]
-        log = self._directory / "near.log"
-        if self._listener is None:
-            self._process = start_process(command, log, SWIFT_BACKTRACE="enable=no")
-            return
-        # systemd clears O_NONBLOCK before each start.
-        self._listener.setblocking(True)
-        command = ["sh", "-c", SOCKET_ACTIVATION, "sh", *command]
-        self._process = start_process(command, log, self._listener.fileno(), SWIFT_BACKTRACE="enable=no")
-
-    def _answers(self) -> bool:
-        if self._process.poll() is not None:
-            hint = "A build that cannot take a socket from systemd needs --near-socket own.\n" * self.holds_socket
-            raise RuntimeError(f"the near node has exited. {hint}{self.log()[-2000:]}")
-        with socket.socket(socket.AF_UNIX) as probe:
-            probe.settimeout(1)
-            try:
-                probe.connect(self.addresses(1)[0])
-                probe.sendall(b"mn\r\n")
-                return probe.recv(100).startswith(b"M")
-            except (ConnectionError, FileNotFoundError, TimeoutError):
-                return False
+        return "".join(node.log() for node in self._cluster.near_nodes)
 
 
 WAYS: dict[str, type[Way]] = {way.name: way for way in (Way, HAProxy, Near)}

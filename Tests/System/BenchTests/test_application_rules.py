@@ -253,3 +253,30 @@ def test_haproxy_gets_the_manuals_settings():
 def test_backups_allow_no_logout_and_no_stale_value(way, backups, page, is_missed):
     played = replace(round_of("pause", page), way=way, backups=backups)
     assert bool(report_on([played], [page.application], 1, False).missed) == is_missed
+
+
+def with_failures(count, servers="kiln", way="list"):
+    return replace(round_of("pause", *[Page("sessions", 1.0, failure="500")] * count, servers=servers), way=way)
+
+
+@pytest.mark.parametrize("way", ["list", "haproxy", "near"])
+@pytest.mark.parametrize(
+    ("kiln", "memcached", "is_missed"), [(0, 0, False), (1, 0, True), (18, 9, False), (19, 9, True)]
+)
+def test_kiln_may_fail_no_more_pages_than_memcached_beyond_chance(way, kiln, memcached, is_missed):
+    control = [with_failures(memcached, "memcached")] * 2
+    result = report_on([with_failures(kiln, way=way)] * 2, ["sessions"], 1, False, control)
+    assert [title.partition(": ")[2] for title in result.missed] == ["pause: failed pages of PHP sessions"] * is_missed
+
+
+def test_each_limit_that_was_not_judged_is_named():
+    def not_judged(rounds, control_rounds, ignore_timeouts=False, **fields):
+        played, control = replace(with_logouts("pause", 0), **fields), with_logouts("pause", 0, servers="memcached")
+        result = report_on([played] * rounds, ["django"], 1, ignore_timeouts, [control] * control_rounds)
+        return [text.rpartition(": ")[2] for text in result.not_judged]
+
+    assert not_judged(6, 6) == not_judged(2, 2, way="near", backups="recipes") == []
+    assert not_judged(2, 2) == ["needs 6 rounds"]
+    assert not_judged(6, 0) == ["need 2 rounds on both kinds of server"]
+    assert not_judged(2, 2, way="near") == ["needs --backups recipes"]
+    assert not_judged(6, 6, ignore_timeouts=True) == ["--ignore-timeouts is given"]

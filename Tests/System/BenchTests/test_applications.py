@@ -28,6 +28,7 @@ def test_living_nodes_fail_no_application_when_the_leader_is_killed_or_cut_off()
     done, results = play("--plays=kill,cut", "--apps=django,wordpress,sessions")
     assert done.returncode == 0, done.stdout
     assert len(results["rows"]) == 2 * 3 * 2
+    assert "NOT JUDGED:\n  server list: cut (1): logouts" in done.stdout
     for row in results["rows"]:
         counts = row["counts"]
         assert counts["pages"] > counts["failed pages"], row
