@@ -8,6 +8,7 @@
 `--client-hash oaat-mod-3`, and has crossed to clients that hash by CRC-32 over n1, n2 and n3.
 
 `data/format-3.tar.gz` has the same nodes in the format of commit cdc0656. They back up `session:*` and `rate:*`.
+`data/format-4.tar.gz` has the same nodes as commit 540e782 (0.4.0) left them. They back up `session:*`.
 """
 
 import zlib
@@ -94,11 +95,11 @@ def test_format_2_opens(nodes: list[StoredNode]) -> None:
     wait_until(lambda: all(map(is_followed, nodes)), lambda: f"homes: {[node.log()[-1500:] for node in nodes]}", 60)
 
 
-@pytest.mark.parametrize("data_format", ["3"])
-def test_format_3_opens(nodes: list[StoredNode]) -> None:
+@pytest.mark.parametrize(("data_format", "prefixes"), [("3", ["session:*", "rate:*"]), ("4", ["session:*"])])
+def test_the_formats_with_backups_open(nodes: list[StoredNode], prefixes: list[str]) -> None:
     def is_protected(node: StoredNode) -> bool:
         state = node._ask("backup")[1]
         return state is not None and state["is_protected"] and len(state["owners"]) == 3
 
     wait_until(lambda: all(map(is_protected, nodes)), lambda: f"backups: {[node.log()[-1500:] for node in nodes]}", 60)
-    assert nodes[0].verb("backup")["prefixes"] == ["session:*", "rate:*"]
+    assert nodes[0].verb("backup")["prefixes"] == prefixes

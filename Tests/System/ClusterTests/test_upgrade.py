@@ -1,6 +1,7 @@
 """Nodes of two releases serve together while the cluster is upgraded.
 
-KILN_FORMER_BINARY names an executable of the release before; without it, this one speaks as that did.
+KILN_FORMER_BINARY names an executable of the previous release, 0.4.0. Without it, this one takes its place, and in the
+tests of members speaks the oldest protocol that it supports.
 """
 
 import os
@@ -19,7 +20,7 @@ from blackbox.restarting import restart
 from blackbox.servers import kiln_binary
 from blackbox.timing import Timing
 from blackbox.waiting import wait_until
-from test_backups import protect
+from test_backups import SESSIONS, assert_no_increment_lost, counting, fill, missing, protect
 from test_discovery import listing
 
 KEYS = [f"kept-{number}" for number in range(2_000)]
@@ -92,6 +93,30 @@ def test_an_upgrade_node_by_node_under_load_loses_nothing(
         assert int(newest) >= former > 0
 
 
+@pytest.mark.parametrize("order", ["web1 n0 n1 n2", "n0 n1 n2 web1"], ids=["near node first", "near node last"])
+def test_a_cluster_from_kiln_init_is_upgraded_in_place_under_load(recommended, monkeypatch, order: str) -> None:
+    ours = kiln_binary().resolve()
+    monkeypatch.setenv("KILN_BINARY", os.environ.get("KILN_FORMER_BINARY", str(ours)))
+    with recommended(backups=["session:*", "rate:*"]) as cluster:
+        near = cluster.add_near_node()
+        monkeypatch.undo()
+        services = {node.machine.root.name: node for node in [near, *cluster.nodes]}
+        fill(near, SESSIONS)
+        # The application's connections stay open throughout.
+        with counting(near, [b"rate:%d" % number for number in range(6)]) as replies:
+            for name in order.split():
+                services[name].machine.install(ours)
+                done = services[name].run("restart", timeout=150)
+                assert done.returncode == 0, done.stdout + done.stderr
+                assert Path(f"/proc/{services[name].process.pid}/exe").readlink() == ours
+                cluster.await_ring(3)
+                cluster.await_backups()
+                assert missing(near, SESSIONS) == [], f"after {name}"
+        assert_no_increment_lost(replies, unknown_limit=0)
+        cluster.power_off(0)
+        assert missing(near, SESSIONS) == []
+
+
 def refused(node: Node) -> float:
     """Datagrams that a node could not read."""
     with urllib.request.urlopen(f"http://127.0.0.1:{node.http_port}/metrics", timeout=10) as answer:
@@ -137,15 +162,14 @@ def test_near_nodes_are_upgraded_with_their_options(monkeypatch: pytest.MonkeyPa
     flags = ("--cluster-key-file", str(key))
     with Cluster([1, 1, 1], *flags) as cluster, Guest(f"--join={cluster.nodes[0].peer}", *flags) as member:
         assert_coherent(member, cluster, "before:")
-        installed.unlink()
-        installed.symlink_to(ours)
-        # This one connects like a client, which it can once the owners are upgraded.
-        with Guest(cluster.nodes[0].name, waits=False) as guest:
+        # This one connects like a client, and keeps the previous release.
+        with Guest(cluster.nodes[0].name) as guest:
+            installed.unlink()
+            installed.symlink_to(ours)
             for name in order.split():
                 node = member if name == "near" else cluster.nodes[int(name)]
                 restart(str(member.path) if node is member else node.name)
                 assert Path(f"/proc/{node.process.pid}/exe").readlink() == ours
                 member.detach()
                 assert_coherent(member, cluster, f"after-{name}:")
-            guest.await_socket()
-            assert_coherent(guest, cluster, "guest:")
+                assert_coherent(guest, cluster, f"guest-after-{name}:")

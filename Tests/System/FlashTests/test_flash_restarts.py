@@ -4,6 +4,7 @@ import signal
 from pathlib import Path
 
 from blackbox import flash
+from blackbox.archives import unpack
 from blackbox.keeping import Keeper
 from blackbox.restarting import InstalledServer, refusal, restart
 from blackbox.servers import Server
@@ -99,3 +100,13 @@ def test_a_node_that_keeps_no_items_starts_empty(tmp_path: Path) -> None:
     with Server("kiln", *flash.options(tmp_path)) as node:
         assert flash.missing(node, KEYS) == KEYS
         assert flash.number(node, "extstore_bytes_used") == 0
+
+
+def test_the_saved_items_and_the_flash_file_of_0_4_0_open(tmp_path: Path) -> None:
+    unpack(Path(__file__).with_name("data") / "saved-flash-540e782.tar.xz", tmp_path)
+    files = ("--save-to", str(tmp_path / "items"), "--flash", f"{tmp_path}/items.flash:64m")
+    with Server("kiln", "-m", "16", *files) as node, node.connect() as connection:
+        wait_until(lambda: flash.number(node, "curr_items") == 4_699, node.log)
+        # The files have no item 7.
+        wrong = [n for n in range(3_000) if connection.get(b"item:%d" % n) != (None if n == 7 else b"%d," % n * 2_000)]
+        assert wrong == []

@@ -40,12 +40,12 @@ def run_program(owner, site, takes_large):
 
 
 @pytest.mark.skipif("KILN_FORMER_WHEELS" not in os.environ, reason="needs the wheels of earlier releases")
-@pytest.mark.parametrize("release", ["0.1.0", "0.2.0", "0.3.0"])
-def test_an_earlier_library_reads_shared_memory_and_asks_for_large_values(owner, tmp_path, release):
+@pytest.mark.parametrize("release", ["0.1.0", "0.2.0", "0.3.0", "0.4.0"])
+def test_an_earlier_library_reads_shared_memory_and_gets_large_values(owner, tmp_path, release):
     (path,) = Path(os.environ["KILN_FORMER_WHEELS"]).glob(f"kiln_near-{release}-*.whl")
     with zipfile.ZipFile(path) as wheel:
         wheel.extractall(tmp_path)
-    run_program(owner, tmp_path, takes_large=False)
+    run_program(owner, tmp_path, takes_large=release >= "0.4.0")
 
 
 def test_this_library_reads_large_values_from_shared_memory(owner, site_packages):
