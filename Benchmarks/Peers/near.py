@@ -57,7 +57,7 @@ def nodes(folder):
     """A node that owns the keys, and one that shares its copies of them: (owner, process, socket)."""
     path = folder / "near.sock"
     flags = ("-m", "64", "-t", "1", "--node-name", "owner", "--peer-listen", "127.0.0.1:0")
-    with Node(*flags) as owner, NearNode(owner.peer, path) as near:
+    with Node(*flags) as owner, NearNode(owner.name, path) as near:
         yield owner, near.process, path
 
 

@@ -47,7 +47,7 @@ def measure(counted: Counted, path: Path, requests: int) -> dict[str, float]:
         writer(connection, b"held")(KEYS)
         write(KEYS)
         figures = {"no near node": per_request(counted, [cluster.nodes[0]], requests, write)}
-        with NearNode(cluster.nodes[0].peer, path), Client(path) as client:
+        with NearNode(cluster.nodes[0].name, path), Client(path) as client:
             region = client.region()
 
             def are_held() -> bool:

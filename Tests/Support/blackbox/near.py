@@ -1,4 +1,4 @@
-"""A node beside programs, as `kiln near` starts it."""
+"""Near nodes of clusters on loopback. recommended.py has those of a cluster from `kiln init`."""
 
 import signal
 import socket
@@ -20,12 +20,12 @@ def accepts(path: Path) -> bool:
 
 
 class NearNode:
-    """Joins the cluster of ``peer`` and shares its memory at ``path``."""
+    """Connects to ``servers`` like a client, and shares its memory at ``path``."""
 
-    def __init__(self, peer: str, path: Path, *flags: str | Path, awaits_serving: bool = True):
+    def __init__(self, servers: str, path: Path, *flags: str | Path, awaits_serving: bool = True):
         is_ready = accepts if awaits_serving else Path.is_socket
         self._output = tempfile.NamedTemporaryFile(prefix="kiln-near-")
-        words = [kiln_binary(), "near", "--join", peer, "-s", path, *flags]
+        words = [kiln_binary(), "near", servers, "-s", path, *flags]
         self.process = subprocess.Popen(words, stdin=subprocess.DEVNULL, stdout=self._output, stderr=self._output)
         try:
             wait_until(lambda: is_ready(path) or self.process.poll() is not None, self.log, 60)
@@ -49,3 +49,10 @@ class NearNode:
     def __exit__(self, *_: object) -> None:
         self.stop()
         self._output.close()
+
+
+class NearMember(NearNode):
+    """Joins the cluster of ``peer`` as a member; for the tests of membership, upgrades and the cluster key."""
+
+    def __init__(self, peer: str, path: Path, *flags: str | Path, awaits_serving: bool = True):
+        super().__init__(f"--join={peer}", path, *flags, awaits_serving=awaits_serving)

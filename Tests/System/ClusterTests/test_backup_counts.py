@@ -4,7 +4,6 @@ import threading
 
 import pytest
 
-from blackbox.cluster import Cluster, Node, run_kiln
 from blackbox.waiting import wait_until
 from test_backups import SESSIONS, backup, fill, keys_of, missing, protect
 
@@ -13,22 +12,21 @@ def counts(node):
     return {one["prefix"]: (one["items"], one["copies"]) for one in node.verb("backup")["counts"]}
 
 
-def test_each_prefix_shows_its_items_even_if_it_matches_none():
-    with Cluster([1, 1, 1], threads=2) as cluster:
+def test_each_prefix_shows_its_items_even_if_it_matches_none(recommended):
+    with recommended() as cluster:
         node = cluster.nodes[0]
         fill(node, [*SESSIONS, b"row:1"])
         shown = backup(node, "session:*", "sesion:*", "--wait").stdout
         assert "120 of session:*, 120 with a backup" in shown and "none match sesion:*" in shown
 
 
-def test_items_that_the_backup_node_refuses_are_not_protected():
-    class Unequal(Cluster):
+def test_items_that_the_backup_node_refuses_are_not_protected(recommended):
+    class Unequal(recommended):
         def launch(self, number, flags):
-            return Node(*flags, "-I", "2m" if number == 0 else "1m")
+            return super().launch(number, [*flags, "-I", "2m" if number == 0 else "1m"])
 
-    with Unequal([1, 1], "--backup", "session:*") as cluster:
+    with Unequal(2, backups=["session:*"]) as cluster:
         node = cluster.nodes[0]
-        protect(node)
         keys = keys_of(cluster, 0, SESSIONS)[:4]
         fill(node, keys)
         with node.connect() as client:
@@ -44,8 +42,9 @@ def test_items_that_the_backup_node_refuses_are_not_protected():
 
 # On a busy machine a restart may take over 2 s, and then counts as a crash.
 @pytest.mark.timed
-def test_restarts_in_place_send_no_item_again():
-    with Cluster([1, 1, 1], "--backup", "session:*", threads=2) as cluster:
+def test_restarts_in_place_send_no_item_again(recommended):
+    # A restart closes TLS connections, and the watcher must keep its own.
+    with recommended(backups=["session:*"], init=["--trusted-network"]) as cluster:
         node = cluster.nodes[0]
         fill(node, SESSIONS)
         protect(node)
@@ -57,7 +56,7 @@ def test_restarts_in_place_send_no_item_again():
 
         watcher = threading.Thread(target=watch)
         watcher.start()
-        result = run_kiln("restart", "--all", "--server", node.name, timeout=150)
+        result = node.run("restart", "--all", timeout=150)
         done.set()
         watcher.join()
         assert result.returncode == 0, result.stderr

@@ -10,9 +10,8 @@ from threading import Event
 
 import pytest
 
-from blackbox.cluster import Cluster, Node
 from blackbox.faults import add
-from blackbox.network import LOOPBACK, NetworkNode
+from blackbox.recommended import RecommendedCluster
 from blackbox.waiting import wait_until
 from test_backups import protect
 from test_crossings import SWITCHES, read_by_hash
@@ -24,9 +23,9 @@ EVENTS = ["join", "drain", "stop", "return", "crossing", "restart"]
 KEYS = [b"session:%d" % number for number in range(2_000)]
 
 
-class FlashCluster(Cluster):
+class FlashCluster(RecommendedCluster):
     def launch(self, number, flags):
-        return Node(*flags, "-m", "16", "--flash", f"{self.directory}/flash{number}:256m")
+        return super().launch(number, [*flags, "-m", "16", "--flash", f"{self.directory}/flash{number}:256m"])
 
 
 @contextmanager
@@ -74,14 +73,14 @@ def begin(event, cluster, subject, entry):
 
 
 @pytest.mark.parametrize("seed", range(102), ids=lambda seed: f"{EVENTS[seed % 6]}-{seed}")
-def test_a_machine_is_killed_during_a_planned_event(seed, monkeypatch):
+def test_a_machine_is_killed_during_a_planned_event(recommended, seed, monkeypatch):
     draw = random.Random(seed)
     event, size, has_flash = EVENTS[seed % 6], 3 + seed // 6 % 2 * 2, (seed + seed // 6) % 3 == 2
     monkeypatch.setenv(SWITCHES, "follow-quickly,forgive-at-once")
-    flags = ["--backup", "session:*", "--follow", "on" if event == "crossing" else "off"]
-    with (FlashCluster if has_flash else Cluster)([1] * size, *flags, threads=draw.choice([1, 2])) as cluster:
+    kind, flags = FlashCluster if has_flash else recommended, ["--follow", "on" if event == "crossing" else "off"]
+    with kind(size, *flags, backups=["session:*"], threads=draw.choice([1, 2])) as cluster:
         first, subject = draw.sample(range(size), 2)
-        entry = cluster.nodes[first]
+        entry, near = cluster.nodes[first], cluster.add_near_node()
         # The values that each key may have: the acknowledged one, and those of later writes that failed.
         allowed = {key: set() for key in KEYS}
         numbers = itertools.count()
@@ -96,7 +95,7 @@ def test_a_machine_is_killed_during_a_planned_event(seed, monkeypatch):
             assert reply.startswith(b"VA"), (key, reply)
             assert int(client.read_line().rstrip(b".")) in allowed[key], key
 
-        with entry.connect() as one, entry.connect() as other:
+        with near.connect() as one, entry.connect() as other:
 
             def step(number):
                 write([one, other][number], random.choice(KEYS[number:500:2]))
@@ -117,26 +116,13 @@ def test_a_machine_is_killed_during_a_planned_event(seed, monkeypatch):
                 cluster.await_ring(len(cluster.nodes) - 1)
             for key in KEYS:
                 check(one, key)
-        for node in cluster.nodes:
-            node.kill()
 
 
 @pytest.mark.parametrize("fault", ["kill", "pause", "cut"])
-def test_increments_through_a_near_node_count_once(fault, apart, monkeypatch, tmp_path):
+def test_increments_through_a_near_node_count_once(recommended, fault, monkeypatch):
     monkeypatch.setenv(SWITCHES, "forgive-at-once")
-    cluster = apart(3, "--backup", "rate:*", *LOOPBACK)
-    flags = ["--weight", "0", "-s", str(tmp_path / "near.sock"), "-p", "11211", "--join", cluster.nodes[0].peer]
-    with NetworkNode(cluster.network, cluster.network.add_node(), *flags, *cluster.flags) as near:
-
-        def await_owners(count):
-            def is_ready():
-                state = near.verb("backup")
-                return state["is_copied"] and len(state["owners"]) == count
-
-            cluster.await_ring(count + 1)
-            wait_until(is_ready, f"{count} owners have their backups", 60)
-
-        await_owners(3)
+    with recommended(backups=["rate:*"]) as cluster:
+        near = cluster.add_near_node()
         clients = [near.connect(timeout=4) for _ in range(12)]
         counted = [0] * len(clients)
 
@@ -154,13 +140,15 @@ def test_increments_through_a_near_node_count_once(fault, apart, monkeypatch, tm
                     cluster.network.isolate(number)
                 else:
                     cluster.nodes[number].process.send_signal(signal.SIGKILL if fault == "kill" else signal.SIGSTOP)
-                wait_until(lambda: len(near.verb("backup")["owners"]) == 2, "the owner is replaced")
+                survivor = cluster.nodes[(number + 1) % 3]
+                wait_until(lambda node=survivor: len(node.verb("backup")["owners"]) == 2, "the owner is replaced")
                 cluster.network.heal()
                 if fault == "kill":
                     cluster.nodes[number].kill()
                     cluster.restart(number)
                 cluster.nodes[number].process.send_signal(signal.SIGCONT)
-                await_owners(3)
+                cluster.await_ring(3)
+                cluster.await_backups()
         assert [int(client.get(b"rate:%d" % number)) for number, client in enumerate(clients)] == counted
         for client in clients:
             client.close()

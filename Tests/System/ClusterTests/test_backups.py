@@ -10,7 +10,8 @@ from contextlib import ExitStack, contextmanager
 
 import pytest
 
-from blackbox.cluster import Cluster, Node, run_kiln
+from blackbox.cluster import Node, run_kiln
+from blackbox.faults import add
 from blackbox.restarting import InstalledCluster, refusal
 from blackbox.servers import Server, kiln_binary
 from blackbox.waiting import wait_until
@@ -20,7 +21,7 @@ SESSIONS = [b"session:%d" % number for number in range(120)]
 
 
 def backup(node, *words):
-    return run_kiln("backup", *words, "--server", node.name, timeout=150)
+    return node.run("backup", *words, timeout=150)
 
 
 def protect(node):
@@ -83,13 +84,14 @@ def assert_no_increment_lost(replies, unknown_limit):
 
 
 @pytest.mark.parametrize("threads", [1, 2])
-def test_items_survive_a_killed_owner_with_their_flags_lives_and_cas_numbers(threads):
-    with Cluster([1, 1, 1], threads=threads) as cluster:
-        victim, entry = cluster.leader(), cluster.nodes[(cluster.leader() + 1) % 3]
+def test_items_survive_a_killed_owner_with_their_flags_lives_and_cas_numbers(recommended, threads):
+    with recommended(threads=threads) as cluster:
+        entry, victim = cluster.add_near_node(), cluster.leader()
+        survivor = cluster.nodes[(victim + 1) % 3]
         plain = [b"row:%d" % number for number in range(60)]
         fill(entry, SESSIONS[:60] + plain)
-        assert backup(entry, "session:*").returncode == 0
-        protect(entry)
+        assert backup(survivor, "session:*").returncode == 0
+        protect(survivor)
         fill(entry, SESSIONS[60:])
         lost, own = keys_of(cluster, victim, plain), keys_of(cluster, victim, SESSIONS)
         large, deleted, kept = own[-1], own[-2], own[:-2]
@@ -111,29 +113,28 @@ def test_items_survive_a_killed_owner_with_their_flags_lives_and_cas_numbers(thr
         assert missing(entry, plain) == lost != []
 
 
-def test_counters_lose_no_increment_when_nodes_pause_die_and_reboot_in_turn():
-    with Cluster([1, 1, 1, 0], "--backup", "rate:*", "--backup", "session:*", "--voters", "3") as cluster:
-        entry = cluster.nodes[3]
-        protect(entry)
+def test_counters_lose_no_increment_when_nodes_pause_die_and_reboot_in_turn(recommended):
+    with recommended(backups=["rate:*", "session:*"]) as cluster:
+        entry = cluster.add_near_node()
         fill(entry, SESSIONS)
         with counting(entry, [b"rate:%d" % number for number in range(8)]) as replies:
             with paused(cluster.nodes[0]):
-                wait_until(lambda: len(entry.verb("backup")["owners"]) == 2, "the paused node is removed")
-            for number, end in ((1, Node.kill), (2, Node.stop)):
-                cluster.await_ring(4)
-                protect(entry)
-                end(cluster.nodes[number])
+                wait_until(lambda: len(cluster.nodes[1].verb("backup")["owners"]) == 2, "the paused node is removed")
+            for number, end in ((1, lambda: cluster.power_off(1)), (2, cluster.nodes[2].stop)):
+                cluster.await_ring(3)
+                cluster.await_backups()
+                end()
                 cluster.restart(number)
                 protect(cluster.nodes[number])
         assert_no_increment_lost(replies, unknown_limit=3)
         assert missing(entry, SESSIONS) == []
 
 
-def test_a_write_waits_for_a_silent_backup_node_and_other_reads_do_not():
-    with Cluster([1, 1, 1], "--backup", "session:*") as cluster:
+def test_a_write_waits_for_a_silent_backup_node_and_other_reads_do_not(recommended):
+    with recommended(backups=["session:*"]) as cluster:
         state = protect(cluster.nodes[0])
         node = next(int(owner["backup_node"][1:]) for owner in state["owners"] if owner["name"] == "n0")
-        owner, entry = cluster.nodes[0], cluster.nodes[3 - node]
+        owner, entry = cluster.nodes[0], cluster.add_near_node()
         written, read = keys_of(cluster, 0, SESSIONS)[:2]
         fill(owner, [written, read])
         with entry.connect() as writer, owner.connect() as reader, paused(cluster.nodes[node]):
@@ -144,10 +145,10 @@ def test_a_write_waits_for_a_silent_backup_node_and_other_reads_do_not():
             assert reader.get(written) == b"new"
 
 
-def test_a_write_to_a_paused_owner_is_repeated_at_the_next_owner():
-    with Cluster([1, 1, 1], "--backup", "session:*") as cluster:
-        entry = cluster.nodes[0]
-        protect(entry)
+@pytest.mark.parametrize("through", ["near node", "member"])
+def test_a_write_to_a_paused_owner_is_repeated_at_the_next_owner(recommended, through):
+    with recommended(backups=["session:*"]) as cluster:
+        entry = cluster.add_near_node() if through == "near node" else cluster.nodes[0]
         key = keys_of(cluster, 1, SESSIONS)[0]
         fill(entry, [key])
         with entry.connect() as client, paused(cluster.nodes[1]):
@@ -155,13 +156,13 @@ def test_a_write_to_a_paused_owner_is_repeated_at_the_next_owner():
             assert client.get(key) == b"new"
 
 
-def test_a_node_that_starts_with_a_table_from_before_the_backups_neither_misses_nor_destroys_them():
-    with Cluster([1, 1, 1]) as cluster:
+def test_a_node_that_starts_with_a_table_from_before_the_backups_neither_misses_nor_destroys_them(recommended):
+    with recommended() as cluster:
         assert backup(cluster.nodes[1], "session:*", "--wait").returncode == 0
         wait_until(lambda: cluster.nodes[0].verb("backup")["prefixes"], "the list is in the first node's log")
         read, written, abandoned = SESSIONS[:3]
         fill(cluster.nodes[1], SESSIONS[:3])
-        cluster.nodes[0].kill()
+        cluster.power_off(0)
         # Otherwise the write would also wait until the node is replaced, which takes half of its time limit.
         wait_until(
             lambda: sum(member["in_ring"] for member in cluster.nodes[1].verb("members")["members"]) == 2,
@@ -186,10 +187,10 @@ def test_a_node_that_starts_with_a_table_from_before_the_backups_neither_misses_
 
 
 @pytest.mark.parametrize("is_binary", [False, True])
-def test_a_client_that_gives_up_in_a_stall_does_not_destroy_its_item(is_binary):
-    with Cluster([1, 1, 1], "--backup", "session:*") as cluster:
+def test_a_client_that_gives_up_in_a_stall_does_not_destroy_its_item(recommended, is_binary):
+    # The clients are a member's own, because one key must be local. The binary client has no login.
+    with recommended(backups=["session:*"], init=["--trusted-network"]) as cluster:
         node = cluster.nodes[1]
-        protect(node)
         keys = [keys_of(cluster, owner, SESSIONS)[0] for owner in (1, 2)]
         fill(node, keys)
         clients = [node.connect() for _ in keys]
@@ -206,10 +207,9 @@ def test_a_client_that_gives_up_in_a_stall_does_not_destroy_its_item(is_binary):
             assert [key for key in keys if client.get(key) not in (b"of " + key, b"new")] == []
 
 
-def test_a_read_that_may_wait_for_a_fill_still_reaches_the_backup_node():
-    with Cluster([1, 1, 1], "--backup", "session:*", "--fill-wait", "session:=500") as cluster:
+def test_a_read_that_may_wait_for_a_fill_still_reaches_the_backup_node(recommended):
+    with recommended(3, "--fill-wait", "session:=500", backups=["session:*"]) as cluster:
         entry = cluster.nodes[0]
-        protect(entry)
         keys = keys_of(cluster, 1, SESSIONS)[:3]
         fill(entry, keys)
         with entry.connect() as client, paused(cluster.nodes[1]):
@@ -218,10 +218,9 @@ def test_a_read_that_may_wait_for_a_fill_still_reaches_the_backup_node():
             assert client.read_line() == b"HD"
 
 
-def test_without_a_majority_every_read_of_one_key_fails_instead_of_missing():
-    with Cluster([1, 1, 1], "--backup", "session:*") as cluster, ExitStack() as stack:
-        entry = cluster.nodes[0]
-        protect(entry)
+def test_without_a_majority_every_read_of_one_key_fails_instead_of_missing(recommended):
+    with recommended(backups=["session:*"]) as cluster, ExitStack() as stack:
+        entry = cluster.add_near_node()
         with paused(cluster.nodes[1]), paused(cluster.nodes[2]):
             wait_until(lambda: entry.statistics("cluster")["cluster_serve_lease_ms"] == "0", "the lease has ended")
             clients = [stack.enter_context(entry.connect()) for _ in range(3)]
@@ -230,13 +229,13 @@ def test_without_a_majority_every_read_of_one_key_fails_instead_of_missing():
             assert [client.read_line().split()[0] for client in clients] == [b"SERVER_ERROR"] * 3
 
 
-def test_changing_the_list_and_restarting_in_place_under_load_fail_no_request():
-    with Cluster([1, 1, 1], threads=2) as cluster:
+def test_changing_the_list_and_restarting_in_place_under_load_fail_no_request(recommended):
+    with recommended() as cluster:
         node = cluster.nodes[0]
-        with counting(node, [b"rate:%d" % number for number in range(6)]) as replies:
+        with counting(cluster.add_near_node(), [b"rate:%d" % number for number in range(6)]) as replies:
             for words in (["rate:*"], ["*", "--force"], ["--remove", "rate:*"]):
                 assert backup(node, *words, "--wait").returncode == 0
-            result = run_kiln("restart", "--all", "--server", node.name, timeout=150)
+            result = node.run("restart", "--all", timeout=150)
             assert result.returncode == 0, result.stderr
             assert node.verb("backup")["is_protected"]
             assert backup(node, "--remove", "*").stdout == "backed up  nothing\n"
@@ -246,12 +245,11 @@ def test_changing_the_list_and_restarting_in_place_under_load_fail_no_request():
         )
 
 
-def test_flushes_reach_the_backups():
-    with Cluster([1, 1, 1], "--backup", "session:*") as cluster:
-        entry = cluster.nodes[0]
-        protect(entry)
+def test_flushes_reach_the_backups(recommended):
+    with recommended(backups=["session:*"]) as cluster:
+        entry = cluster.add_near_node()
         fill(entry, SESSIONS)
-        assert run_kiln("flush", "session:1*", "--server", entry.name).returncode == 0
+        assert entry.run("flush", "session:1*").returncode == 0
         fill(entry, SESSIONS[100:])
         cluster.nodes[1].kill()
         flushed = [key for key in SESSIONS[:100] if key.startswith(b"session:1")]
@@ -260,10 +258,9 @@ def test_flushes_reach_the_backups():
         assert missing(entry, SESSIONS) == flushed
 
 
-def test_a_full_backup_node_keeps_the_items_that_are_read():
-    with Cluster([1, 1, 1], "--backup", "session:*") as cluster:
+def test_a_full_backup_node_keeps_the_items_that_are_read(recommended):
+    with recommended(backups=["session:*"], threads=1) as cluster:
         entry = cluster.nodes[0]
-        protect(entry)
         fill(entry, SESSIONS)
         with entry.connect() as client:
             for step in range(120):
@@ -276,12 +273,12 @@ def test_a_full_backup_node_keeps_the_items_that_are_read():
         assert len(missing(entry, SESSIONS)) <= len(keys_of(cluster, 1, SESSIONS)) // 20
 
 
-def test_the_loss_of_a_zone_loses_nothing():
-    class Zoned(Cluster):
+def test_the_loss_of_a_zone_loses_nothing(recommended):
+    class Zoned(recommended):
         def launch(self, number, flags):
-            return Node(*flags, "--zone", f"z{number // 2}")
+            return super().launch(number, [*flags, "--zone", f"z{number // 2}"])
 
-    with Zoned([1] * 5, "--backup", "session:*", "--voters", "5") as cluster:
+    with Zoned(5, "--voters", "5", backups=["session:*"], threads=1) as cluster:
         entry = cluster.nodes[4]
         wait_until(lambda: len(entry.verb("raft")["voters"]) == 5, "five voters")
         owners = protect(entry)["owners"]
@@ -310,8 +307,8 @@ def test_waiting_outlasts_the_old_table_of_a_node_that_has_just_started():
     assert json.loads(result.stdout)["prefixes"] == ["a*"]
 
 
-def test_the_command_shows_the_protection_and_refuses_mistakes():
-    with Cluster([1]) as cluster:
+def test_the_command_shows_the_protection_and_refuses_mistakes(recommended):
+    with recommended(1) as cluster:
         node = cluster.nodes[0]
         for words, code, text in (
             (["session:"], 64, "must end in *"),
@@ -325,9 +322,7 @@ def test_the_command_shows_the_protection_and_refuses_mistakes():
             result = backup(node, *words)
             assert (result.returncode, text in result.stderr) == (code, True), (words, result.stderr)
         assert backup(node).stdout.split("\n")[:2] == ["backed up  a*", "protected  0 %"]
-        cluster.weights.append(1)
-        cluster.nodes.append(cluster._start(1))
-        state = protect(cluster.nodes[1])
+        state = protect(add(cluster))
         assert (state["prefixes"], state["protected_share"]) == (["a*"], 1)
         assert [owner["backup_node"] for owner in state["owners"]] == ["n1", "n0"]
     result = run_kiln("serve", "-p", "0", "--backup", "a*")

@@ -74,7 +74,7 @@ def finish_sets(clients: dict[int, Connection], owner: Node) -> None:
 
 def test_a_default_near_node_stores_24_values_of_a_megabyte_at_once(cluster: Cluster, tmp_path: Path) -> None:
     path = tmp_path / "near.sock"
-    with NearNode(cluster.nodes[0].peer, path), ExitStack() as stack:
+    with NearNode(cluster.nodes[0].name, path), ExitStack() as stack:
         with Connection(str(path)) as client:
             wait_until(lambda: client.set(b"probe", b"v") == b"STORED", "the near node serves")
         finish_sets(begin_sets(stack, str(path), range(24)), cluster.nodes[0])

@@ -3,19 +3,20 @@
 import json
 import shlex
 import signal
+import subprocess
 from contextlib import ExitStack
 
 import pytest
 
 from blackbox.cluster import Cluster, run_kiln
 from blackbox.pausing import pause, resume
-from blackbox.servers import Server
+from blackbox.servers import Server, kiln_binary
 from blackbox.waiting import wait_until
 from test_server_lists import read_until, unknown_hash
 
 
 def status(node):
-    result = run_kiln("status", "--server", node.name, "-o", "json")
+    result = node.run("status", "-o", "json")
     answer = json.loads(result.stdout)
     assert result.returncode == ["ok", "warning", "critical"].index(answer["level"])
     return answer
@@ -38,28 +39,30 @@ def run_advice(node, verb):
     """Runs the command with this verb that the screen advises, as it is printed."""
 
     def printed():
-        screen = run_kiln("status", "--server", node.name).stdout
+        screen = node.run("status").stdout
         return next((line for line in screen.splitlines() if line.strip().startswith(f"$ kiln {verb}")), None)
 
     advice = wait_until(printed, f"the screen advises {verb}", 60)
-    result = run_kiln(*shlex.split(advice)[2:])
+    command = [*node.operator, kiln_binary(), *shlex.split(advice)[2:]]
+    result = subprocess.run(command, capture_output=True, text=True, timeout=30, check=False)
     assert result.returncode == 0, result.stderr
     return result.stdout
 
 
 @pytest.mark.parametrize("flags", [(), ("--hot-keys", "off")], ids=["default", "without hot keys"])
-def test_a_healthy_cache_gets_no_warning(flags):
-    with Server("kiln", *flags) as alone, Cluster([1, 1, 1], *flags) as cluster:
+def test_a_healthy_cache_gets_no_warning(recommended, flags):
+    with Server("kiln", *flags) as alone, recommended(3, *flags, backups=["session:*"]) as cluster:
         assert status(alone)["verdict"] == "The node is serving." and status(alone)["level"] == "ok"
         for node in cluster.nodes:
             await_health(node)
-        words = ("status", "--server", cluster.nodes[0].name)
-        wait_until(lambda: run_kiln(*words).stdout.startswith("OK: All 3 nodes are serving.\n"), "it says OK", 90)
+        first = cluster.nodes[0]
+        wait_until(lambda: first.run("status").stdout.startswith("OK: All 3 nodes are serving.\n"), "it says OK", 90)
+        await_health(cluster.add_near_node())
 
 
-def test_the_advice_cures_a_pause_a_dead_node_and_unprotected_keys(monkeypatch):
+def test_the_advice_cures_a_pause_a_dead_node_and_unprotected_keys(recommended, monkeypatch):
     monkeypatch.setenv("UNSAFE_FOR_TESTS_ONLY_KILN", "follow-quickly")
-    with Cluster([1] * 4, "--after-outage", "keep") as cluster:
+    with recommended(4, threads=1) as cluster:
         node = cluster.nodes[0]
         node.verb("rebalance pause")
         await_problem(node, "resilience", "paused")
@@ -75,8 +78,8 @@ def test_the_advice_cures_a_pause_a_dead_node_and_unprotected_keys(monkeypatch):
         await_health(node)
 
 
-def test_a_lost_majority_is_critical():
-    with Cluster([1, 1, 1]) as cluster:
+def test_a_lost_majority_is_critical(recommended):
+    with recommended() as cluster:
         await_health(cluster.nodes[2])
         for node in cluster.nodes[:2]:
             pause(node.process)
@@ -88,18 +91,18 @@ def test_a_lost_majority_is_critical():
         await_health(cluster.nodes[2])
 
 
-def test_two_nodes_do_not_survive_every_loss():
-    with Cluster([1, 1]) as cluster:
+def test_two_nodes_do_not_survive_every_loss(recommended):
+    with recommended(2) as cluster:
         assert "three running nodes" in await_problem(cluster.nodes[0], "resilience", "one voter")["advice"]
 
 
-def test_keys_without_a_backup_node_are_named():
-    with Cluster([1], "--backup", "session:*") as cluster:
+def test_keys_without_a_backup_node_are_named(recommended):
+    with recommended(1, backups=["session:*"]) as cluster:
         assert "second node" in await_problem(cluster.nodes[0], "resilience", "backed-up keys")["advice"]
 
 
-def test_a_node_in_quarantine_is_named():
-    with Cluster([1, 1, 1]) as cluster:
+def test_a_node_in_quarantine_is_named(recommended):
+    with recommended() as cluster:
         node, flapping = cluster.nodes[cluster.leader()], (cluster.leader() + 1) % 3
 
         def member():
@@ -113,16 +116,16 @@ def test_a_node_in_quarantine_is_named():
         assert "quarantine" in await_problem(node, "serving", f"given to n{flapping}")["advice"]
 
 
-def test_an_older_release_is_named(monkeypatch):
-    with Cluster([1, 1, 1]) as cluster:
+def test_an_older_release_is_named(recommended, monkeypatch):
+    with recommended() as cluster:
         with monkeypatch.context() as former:
             former.setenv("UNSAFE_FOR_TESTS_ONLY_KILN", "former-protocol")
             cluster.restart(2)
         assert await_problem(cluster.nodes[0], "versions", "runs on n2")["command"] == "kiln restart --all"
 
 
-def test_a_hot_key_at_one_node_is_named():
-    with Cluster([1, 1, 1]) as cluster, cluster.nodes[1].connect() as connection:
+def test_a_hot_key_at_one_node_is_named(recommended):
+    with recommended() as cluster, cluster.nodes[1].connect() as connection:
         connection.set(b"hot$key", b"x")
 
         def hammer():
@@ -134,8 +137,8 @@ def test_a_hot_key_at_one_node_is_named():
         assert shlex.split(problem["command"]) == ["kiln", "why", "--encoded", "hot$key"]
 
 
-def test_another_nodes_evictions_and_connections_are_reported():
-    with Cluster([1, 1, 1], "-m", "8", "-c", "100") as cluster, cluster.nodes[1].connect() as connection:
+def test_another_nodes_evictions_and_connections_are_reported(recommended):
+    with recommended(3, "-c", "100", memory=8, threads=1) as cluster, cluster.nodes[1].connect() as connection:
         numbers = iter(range(10**9))
 
         def fill():

@@ -12,8 +12,8 @@ import pytest
 
 from blackbox.certificates import Authority, tls_options
 from blackbox.cluster import Cluster, Node, run_kiln
-from blackbox.near import NearNode
-from blackbox.network import NetworkCluster, reason_to_skip
+from blackbox.near import NearMember
+from blackbox.recommended import RecommendedCluster
 from blackbox.servers import Server
 from blackbox.status import await_finding, findings
 from blackbox.threads import stopped
@@ -21,16 +21,12 @@ from blackbox.waiting import wait_until
 from pages import metrics
 from test_server_lists import found, send
 
+Recommended = type[RecommendedCluster]
+
 
 @pytest.mark.parametrize("hot_keys", ["on", "off"])
-def test_the_leader_reports_two_followers_that_cannot_talk(tmp_path: Path, hot_keys: str) -> None:
-    if reason := reason_to_skip():
-        pytest.skip(reason)
-    key = tmp_path / "key"
-    key.write_text("5a" * 32)
-    key.chmod(0o600)
-    cluster = NetworkCluster(3, key, "--hot-keys", hot_keys)
-    with cluster:
+def test_the_leader_reports_two_followers_that_cannot_talk(recommended: Recommended, hot_keys: str) -> None:
+    with recommended(3, "--hot-keys", hot_keys) as cluster:
         await_finding(cluster.nodes[0], "ok resilience", "at most")
         number = cluster.leader()
         leader, (one, other) = cluster.nodes[number], {0, 1, 2} - {number}
@@ -57,25 +53,24 @@ def test_writes_that_another_node_has_no_memory_for() -> None:
 
 
 @pytest.mark.parametrize("how", ["kill", "terminate"])
-def test_an_absent_owner_is_reported_across_restarts_until_it_is_forgotten(how: str) -> None:
+def test_an_absent_owner_is_reported_across_restarts_until_it_is_forgotten(recommended: Recommended, how: str) -> None:
     state = {"kill": "n3 is dead, hung or cut off", "terminate": "n3 was stopped"}[how]
-    with Cluster([1] * 4) as cluster:
+    with recommended(4) as cluster:
         getattr(cluster.nodes[3].process, how)()
         cluster.nodes[3].process.wait(60)
         wait_until(lambda: len(cluster.nodes[0].verb("ring")["members"]) == 3, "n3 is removed", 60)
         await_finding(cluster.nodes[0], "ok resilience", "at most")
-        cluster.nodes[0].kill()
-        cluster.restart(0)
+        cluster.crash(0)
         for node in cluster.live():
             await_finding(node, "warning serving: 3 of 4", state, "kiln forget n3")
-        wait_until(lambda: metrics(cluster.nodes[0])['kiln_status_level{topic="serving"}'] == 1, "the metric warns")
-        wait_until(lambda: run_kiln("forget", "n3", "--server", cluster.nodes[0].name).returncode == 0, "forget")
+        wait_until(lambda: 'kiln_status_level{topic="serving"} 1\n' in cluster.nodes[0].metrics(), "the metric warns")
+        wait_until(lambda: cluster.nodes[0].run("forget", "n3").returncode == 0, "forget")
         for node in cluster.live():
             await_finding(node, "ok serving: All 3 nodes")
 
 
-def test_stopped_nodes_can_be_ignored_and_dead_ones_cannot() -> None:
-    with Cluster([1] * 4, "--ignore-stopped-nodes") as cluster:
+def test_stopped_nodes_can_be_ignored_and_dead_ones_cannot(recommended: Recommended) -> None:
+    with recommended(4, "--ignore-stopped-nodes") as cluster:
         cluster.nodes[3].process.terminate()
         await_finding(cluster.nodes[0], "ok serving: All 3 nodes")
         await_finding(cluster.nodes[0], "ok resilience", "at most")
@@ -83,10 +78,18 @@ def test_stopped_nodes_can_be_ignored_and_dead_ones_cannot() -> None:
         await_finding(cluster.nodes[0], "warning serving: 2 of 3", "n2 is dead")
 
 
-def test_near_nodes_are_counted_and_missed_only_after_a_crash(tmp_path: Path) -> None:
-    with Cluster([1]) as cluster, NearNode(cluster.nodes[0].peer, tmp_path / "a", "--node-name", "web1") as near:
+def test_near_nodes_are_counted(recommended: Recommended) -> None:
+    with recommended(1) as cluster:
+        near_nodes = [cluster.add_near_node() for _ in range(2)]
+        await_finding(cluster.nodes[0], "ok serving", "with 2 near nodes.")
+        near_nodes[0].stop()
+        await_finding(cluster.nodes[0], "ok serving", "with 1 near node.")
+
+
+def test_near_members_are_counted_and_missed_only_after_a_crash(tmp_path: Path) -> None:
+    with Cluster([1]) as cluster, NearMember(cluster.nodes[0].peer, tmp_path / "a", "--node-name", "web1") as near:
         owner = cluster.nodes[0]
-        with NearNode(owner.peer, tmp_path / "b", "--node-name", "web2"):
+        with NearMember(owner.peer, tmp_path / "b", "--node-name", "web2"):
             await_finding(owner, "ok serving", "with 2 near nodes.")
         await_finding(owner, "ok serving", "with 1 near node.")
         near.process.kill()
@@ -103,18 +106,17 @@ def disk(tmp_path: Path) -> Iterator[Path]:
     subprocess.run(["umount", "-l", tmp_path], check=True)
 
 
-def test_voters_with_full_disks_are_named_and_still_elect_leaders(disk: Path) -> None:
-    class SmallCluster(Cluster):
+def test_voters_with_full_disks_are_named_and_still_elect_leaders(recommended: Recommended, disk: Path) -> None:
+    class SmallCluster(recommended):
         def launch(self, number: int, flags: list[str]) -> Node:
-            flags[flags.index("--data-dir") + 1] = str(disk / f"n{number}")
-            return Node(*flags)
+            return super().launch(number, [*flags, "--data-dir", str(disk / f"n{number}")])
 
     def fill() -> None:
         with (disk / "filler").open("ab", buffering=0) as file, suppress(OSError):
             while file.write(b"x" * 4_096):
                 pass
 
-    with SmallCluster([1, 1, 1]) as cluster:
+    with SmallCluster() as cluster:
         await_finding(cluster.nodes[0], "ok resilience", "at most")
         await_finding(cluster.nodes[0], "warning resilience", "no free space on n0, n1, n2", meanwhile=fill)
         for _ in range(2):
@@ -131,8 +133,8 @@ def test_voters_with_full_disks_are_named_and_still_elect_leaders(disk: Path) ->
         await_finding(cluster.nodes[0], "ok resilience", "at most")
 
 
-def test_a_voter_whose_disk_hangs_does_not_count() -> None:
-    with Cluster([1, 1, 1]) as cluster:
+def test_a_voter_whose_disk_hangs_does_not_count(recommended: Recommended) -> None:
+    with recommended() as cluster:
         await_finding(cluster.nodes[0], "ok resilience", "at most")
         tasks = Path(f"/proc/{cluster.nodes[2].process.pid}/task").iterdir()
         with stopped(next(int(task.name) for task in tasks if (task / "comm").read_text() == "kiln-disk\n")):

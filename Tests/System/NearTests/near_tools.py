@@ -233,10 +233,10 @@ def is_serving(path: Path, login: bytes = b"") -> bool:
 
 
 class ServingNearNode(NearNode):
-    """A near node that has joined its cluster."""
+    """A near node that serves the cluster of `member`."""
 
     def __init__(self, member: Node, path: Path):
-        super().__init__(member.peer, path, "--near-memory", "8", "--node-name", f"near-{path.parent.name[-20:]}")
+        super().__init__(member.name, path, "--near-memory", "8", "--node-name", f"near-{path.parent.name[-20:]}")
         self.path = path
         try:
             wait_until(lambda: is_serving(path), self.log, 30)

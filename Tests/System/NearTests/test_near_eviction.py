@@ -11,7 +11,7 @@ from blackbox.region import Client
 def test_items_that_are_read_only_near_survive_a_fast_turnover(tmp_path):
     keys = [b"counter:%d" % n for n in range(500)]
     path = tmp_path / "near.sock"
-    with Cluster([1], "-m", "16") as cluster, NearNode(cluster.nodes[0].peer, path):
+    with Cluster([1], "-m", "16") as cluster, NearNode(cluster.nodes[0].name, path):
         owner, near = cluster.nodes[0].connect(), Client(path)
         write_items(owner, dict.fromkeys(keys, Item(b"1")))
         # The memory turns over twice, in 1.3 s each or longer.

@@ -100,6 +100,7 @@ def test_independent_servers_share_the_keys_as_with_pymemcache(make, clean_serve
 
 def test_an_account_without_the_stats_right_uses_the_near_node(make, tmp_path, monkeypatch):
     (tmp_path / "password").write_text("secret\n")
+    (tmp_path / "password").chmod(0o600)
     users, key, path = tmp_path / "users", tmp_path / "key", tmp_path / "near.sock"
     words = [kiln_binary(), "auth", "hash", "shop", "--prefix", ":", "--password-file", tmp_path / "password"]
     users.write_bytes(subprocess.run(words, capture_output=True, check=True, timeout=60).stdout)
@@ -108,12 +109,11 @@ def test_an_account_without_the_stats_right_uses_the_near_node(make, tmp_path, m
     key.chmod(0o600)
     monkeypatch.setenv("KILN_NEAR", str(path))
     monkeypatch.setenv("KILN_AUTH_FILE", str(users))
-    monkeypatch.setenv("KILN_CLUSTER_KEY_FILE", str(key))
-    flags, login = ("-t", "1", "--peer-listen", "127.0.0.1:0"), b"shop secret"
+    flags, login = ("-t", "1", "--peer-listen", "127.0.0.1:0", "--cluster-key-file", str(key)), b"shop secret"
     with (
         Node(*flags, "--data-dir", str(tmp_path / "ours"), login=login) as ours,
         Node(*flags, "--data-dir", str(tmp_path / "theirs"), login=login) as theirs,
-        NearNode(ours.peer, path),
+        NearNode(ours.name, path, "--account", "shop", "--password-file", tmp_path / "password"),
     ):
         wait_until(lambda: is_serving(path, login), "the near node serves", 30)
         cache = make(ours.name, user="shop", password="secret")

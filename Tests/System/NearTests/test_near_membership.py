@@ -5,7 +5,7 @@ import time
 from contextlib import ExitStack
 
 from blackbox.cluster import Cluster, Node, run_kiln
-from blackbox.near import NearNode
+from blackbox.near import NearMember
 from blackbox.waiting import wait_until
 from test_http_listen import free_client_port
 
@@ -29,7 +29,7 @@ def members(node):
 
 def test_a_near_node_can_have_a_tcp_port(tmp_path):
     port = free_client_port(0)
-    with Cluster([1]) as cluster, NearNode(cluster.nodes[0].peer, tmp_path / "near.sock", "-p", str(port)):
+    with Cluster([1]) as cluster, NearMember(cluster.nodes[0].peer, tmp_path / "near.sock", "-p", str(port)):
         assert run_kiln("set", "key", "value", "--server", f"127.0.0.1:{port}").returncode == 0
 
 

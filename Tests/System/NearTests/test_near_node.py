@@ -58,7 +58,7 @@ def test_a_pinned_key_is_read_from_memory_and_is_never_old(package: None, cluste
     from kiln_near import Client
 
     # It makes the folder.
-    with NearNode(cluster.nodes[0].peer, path), cluster.nodes[1].connect() as other:
+    with NearNode(cluster.nodes[0].name, path), cluster.nodes[1].connect() as other:
         client = Client(str(path), timeout=10)
         store(client, "settings", b"0")
         cluster.nodes[0].verb("hotkeys pin settings copies=1")
@@ -82,7 +82,7 @@ def test_a_pinned_key_is_read_from_memory_and_is_never_old(package: None, cluste
 
 
 def test_the_line_that_it_prints_can_be_typed(cluster: Cluster, path: Path) -> None:
-    with NearNode(cluster.nodes[0].peer, path) as near, cluster.nodes[0].connect() as connection:
+    with NearNode(cluster.nodes[0].name, path) as near, cluster.nodes[0].connect() as connection:
         assert connection.set(b"KEY", b"found") == b"STORED"
         said = near.log()
         (typed,) = [line.split() for line in said.splitlines() if line.startswith("  kiln ")]
@@ -100,13 +100,13 @@ def test_it_refuses_clients_until_it_can_serve(path: Path, tmp_path: Path) -> No
     with Cluster([1]) as cluster:
         (owner,) = cluster.nodes
         pause(owner.process)
-        with NearNode(owner.peer, path, "--config", settings, awaits_serving=False):
+        with NearNode(owner.name, path, "--config", settings, awaits_serving=False):
             wait_until(ports.exists, "the node has started")
             # An operator can still ask over TCP why it does not serve.
             address = f"127.0.0.1:{re.search(r'client ([0-9]+)', ports.read_text())[1]}"
             wait_until(lambda: run_kiln("stats", "cluster", "--server", address).returncode == 0, "it answers", 30)
             assert not accepts(path)
-            second = run_kiln("near", "--join", owner.peer, "-s", str(path), "--node-name", "second")
+            second = run_kiln("near", owner.name, "-s", str(path), "--node-name", "second")
             assert second.returncode == 75 and str(path) in second.stderr, second
             resume(owner.process)
             with SocketClient(path) as client:
@@ -118,7 +118,7 @@ def test_a_killed_node_is_missed_for_a_moment(package: None, cluster: Cluster, p
 
     client = Client(str(path), [cluster.nodes[0].address], timeout=10)
     for value in (b"first", b"second"):
-        with NearNode(cluster.nodes[0].peer, path, "--node-name", f"life-{value.decode()}") as near:
+        with NearNode(cluster.nodes[0].name, path, "--node-name", f"life-{value.decode()}") as near:
             wait_until(lambda: client.is_near, "the client attaches", 30)
             store(client, "k", value)
             cluster.nodes[0].verb("hotkeys pin k copies=1")
@@ -143,7 +143,7 @@ while client._region.state() == {NO_NODE}:
     time.sleep(0.01)
 print(client.is_near, client.get("absent"))
 """
-    words = [kiln_binary(), "near", "--join", cluster.nodes[0].peer, "-s", path, "--node-name", "contained"]
+    words = [kiln_binary(), "near", cluster.nodes[0].name, "-s", path, "--node-name", "contained"]
     node = subprocess.Popen([*in_time_namespace(500), *words], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
     try:
         wait_until(path.is_socket, "the node listens")
@@ -169,7 +169,7 @@ def has_little_room() -> None:
 
 
 def test_a_node_without_room_for_its_memory_says_how_much_it_wants(cluster: Cluster, path: Path) -> None:
-    words = [kiln_binary(), "near", "--join", cluster.nodes[0].peer, "-s", path, "--near-memory", "40"]
+    words = [kiln_binary(), "near", cluster.nodes[0].name, "-s", path, "--near-memory", "40"]
     done = subprocess.run(words, capture_output=True, text=True, timeout=60, check=False, preexec_fn=has_little_room)
     assert done.returncode > 0 and re.search(r"cannot allocate 3[0-9] MiB .* lower --near-memory", done.stderr + done.stdout), done
     assert not path.exists()

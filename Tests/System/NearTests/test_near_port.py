@@ -1,4 +1,4 @@
-"""A near node opens a TCP port for clients only if it is asked to, because its socket's mode does not protect one."""
+"""A near member opens a TCP port for clients only if it is asked to, because its socket's mode does not protect one."""
 
 import json
 import os
@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from blackbox.cluster import Cluster, run_kiln
-from blackbox.near import NearNode
+from blackbox.near import NearMember
 from blackbox.restarting import restart
 from blackbox.servers import kiln_binary
 from blackbox.waiting import wait_until
@@ -32,7 +32,7 @@ def peer_port(owner, name):
 
 def test_only_the_peer_port_is_open_by_default(owner, tmp_path):
     path = tmp_path / "near.sock"
-    with NearNode(owner.peer, path, "--node-name", "closed") as node, Connection(str(path)) as client:
+    with NearMember(owner.peer, path, "--node-name", "closed") as node, Connection(str(path)) as client:
         wait_until(lambda: client.set(b"session", b"private") == b"STORED", "the near node serves")
         assert listening_ports(node) == {peer_port(owner, "closed")}
         assert re.search(r"(?m)^closed +alive +yes +- ", run_kiln("members", "--server", owner.name).stdout)
@@ -46,7 +46,7 @@ def test_only_the_peer_port_is_open_by_default(owner, tmp_path):
 def test_a_weight_does_not_ask_for_a_port(tmp_path):
     with Cluster([1]) as cluster:
         (owner,), path = cluster.nodes, tmp_path / "near.sock"
-        with NearNode(owner.peer, path, "--node-name", "heavy", "--weight", "1") as node:
+        with NearMember(owner.peer, path, "--node-name", "heavy", "--weight", "1") as node:
             wait_until(lambda: entry(owner, "heavy")["weight"] == 1, "it owns keys")
             assert listening_ports(node) == {peer_port(owner, "heavy")}
 
@@ -54,7 +54,7 @@ def test_a_weight_does_not_ask_for_a_port(tmp_path):
 @pytest.mark.parametrize("option", ["-p", "-l", "--ports-file"])
 def test_an_option_asks_for_a_port(owner, tmp_path, option):
     value, name = {"-p": "0", "-l": "127.0.0.1", "--ports-file": tmp_path / "ports"}[option], f"open{option}"
-    with NearNode(owner.peer, tmp_path / "near.sock", "--node-name", name, option, value) as node:
+    with NearMember(owner.peer, tmp_path / "near.sock", "--node-name", name, option, value) as node:
         (port,) = listening_ports(node) - {peer_port(owner, name)}
         with Connection(("127.0.0.1", port)) as client:
             wait_until(lambda: client.set(b"open", b"1") == b"STORED", "the port serves")
@@ -63,7 +63,7 @@ def test_an_option_asks_for_a_port(owner, tmp_path, option):
 def test_removing_the_port_from_the_settings_closes_its_connections(owner, tmp_path):
     path, settings = tmp_path / "near.sock", tmp_path / "near.conf"
     settings.write_text("port = 0\n")
-    with NearNode(owner.peer, path, "--node-name", "changed", "--config", settings) as node:
+    with NearMember(owner.peer, path, "--node-name", "changed", "--config", settings) as node:
         (port,) = listening_ports(node) - {peer_port(owner, "changed")}
         with Connection(("127.0.0.1", port)) as client:
             assert client.ask_line(b"mn\r\n") == b"MN"
@@ -79,7 +79,7 @@ def test_an_upgrade_closes_the_port_that_nobody_asked_for_and_keeps_all_connecti
     installed.symlink_to(Path(os.environ["KILN_FORMER_BINARY"]).resolve())
     with monkeypatch.context() as patch:
         patch.setenv("KILN_BINARY", str(installed))
-        node = NearNode(owner.peer, path, "--node-name", "upgraded")
+        node = NearMember(owner.peer, path, "--node-name", "upgraded")
     with node:
         # Releases after 0.3.0 have no such port.
         addresses = [("127.0.0.1", port) for port in listening_ports(node) - {peer_port(owner, "upgraded")}]

@@ -13,10 +13,10 @@ from blackbox.wire import Connection
 
 
 @contextmanager
-def activated(held: socket.socket, path: Path, peer: str) -> Iterator[subprocess.Popen[bytes]]:
+def activated(held: socket.socket, path: Path, server: str) -> Iterator[subprocess.Popen[bytes]]:
     """Runs a near node with a listening socket, as sd_listen_fds(3) describes."""
     script = f'export LISTEN_PID=$$ LISTEN_FDS=1 LISTEN_FDNAMES=kiln-socket; exec "$@" 3<&{held.fileno()}'
-    words = ["bash", "-c", script, "bash", str(kiln_binary()), "near", "--join", peer, "-s", str(path)]
+    words = ["bash", "-c", script, "bash", str(kiln_binary()), "near", server, "-s", str(path)]
     with subprocess.Popen(words, stdin=subprocess.DEVNULL, pass_fds=[held.fileno()]) as node:
         try:
             yield node
@@ -30,15 +30,15 @@ def test_clients_wait_through_a_crash_and_the_socket_outlives_restarts_and_a_sto
         held.bind(str(path))
         held.listen(64)
         path.chmod(0o660)
-        before, peer = path.stat(), cluster.nodes[0].peer
-        with activated(held, path, peer) as node, Connection(str(path)) as client:
+        before, server = path.stat(), cluster.nodes[0].name
+        with activated(held, path, server) as node, Connection(str(path)) as client:
             assert client.set(b"session", b"Ann") == client.set(b"page", b"old") == b"STORED"
             node.kill()
         with Connection(str(path)) as impatient:
             impatient.send(b"set page 0 0 4\r\nlate\r\n")
         with Connection(str(path)) as waiting:
             waiting.send(b"mg session v\r\n")
-            with activated(held, path, peer):
+            with activated(held, path, server):
                 assert waiting.read_until(b"Ann\r\n") == b"VA 3\r\nAnn\r\n"
                 wait_until(lambda: waiting.statistics("cluster")["cluster_serve_lease_ms"] != "0", "it has a lease")
                 done = run_kiln("restart", "--server", str(path))

@@ -42,12 +42,12 @@ def watch(node: Node, done: threading.Event) -> tuple[float, str]:
     return longest
 
 
-def come_and_go(peer: str, folder: Path, number: int) -> None:
-    flags = ("-t", "1", "--node-name", f"extra{number}", "--peer-listen", "127.0.0.1:0", "--join", peer)
+def come_and_go(member: Node, folder: Path, number: int) -> None:
+    flags = ("-t", "1", "--node-name", f"extra{number}", "--peer-listen", "127.0.0.1:0", "--join", member.peer)
     time.sleep(ROUND_SECONDS / 4)
     with Node(*flags, "--data-dir", str(folder / f"extra{number}")) as node:
         time.sleep(ROUND_SECONDS / 4)
-        with NearNode(peer, folder / "near.sock", "--node-name", f"web{number}"):
+        with NearNode(member.name, folder / "near.sock", "--node-name", f"web{number}"):
             time.sleep(ROUND_SECONDS / 4)
             left = run_kiln("leave", "--server", node.name, timeout=120)
             assert left.returncode == 0, left.stderr
@@ -62,7 +62,7 @@ def test_ten_healthy_minutes(tmp_path: Path) -> None:
         watches = [pool.submit(watch, node, done) for node in cluster.nodes]
         try:
             for number in range(ROUNDS):
-                come_and_go(cluster.nodes[0].peer, tmp_path, number)
+                come_and_go(cluster.nodes[0], tmp_path, number)
         finally:
             done.set()
         loading.result()

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from blackbox.cluster import Cluster, run_kiln
-from blackbox.near import NearNode
+from blackbox.near import NearMember
 from blackbox.restarting import InstalledCluster
 from blackbox.waiting import wait_until
 from blackbox.wire import Connection
@@ -39,13 +39,13 @@ def is_accepted(connection, command=CHANGE):
 
 @contextmanager
 def near_node(owner, settings=""):
-    """Yields a near node with its socket's path and its TCP address."""
+    """Yields a near member with its socket's path and its TCP address."""
     with tempfile.TemporaryDirectory() as name:
         folder = Path(name)
         folder.chmod(0o711)
         (folder / "near.conf").write_text(f"ports-file = {folder / 'ports'}\n{settings}")
         flags = ("--config", folder / "near.conf", "-a", "777", "--near-memory", "8", "--node-name", folder.name)
-        with NearNode(owner.peer, folder / "near.sock", *flags) as near:
+        with NearMember(owner.peer, folder / "near.sock", *flags) as near:
             port = int(re.findall(r"client (\d+)", (folder / "ports").read_text())[0])
             yield near, str(folder / "near.sock"), ("127.0.0.1", port)
 

@@ -8,7 +8,7 @@ import urllib.request
 import pytest
 
 from blackbox.cluster import run_kiln
-from blackbox.near import NearNode
+from blackbox.near import NearMember
 from blackbox.restarting import InstalledCluster, InstalledServer, refusal, restart
 from blackbox.servers import LOGIN, REPOSITORY
 from blackbox.waiting import wait_until
@@ -51,7 +51,7 @@ def test_a_loaded_cluster_follows_the_page(tmp_path, lines, authority, monkeypat
     path, near_settings = tmp_path / "near.sock", tmp_path / "near.conf"
     near_settings.write_text("insecure = true\n")
     flags = ("--config", near_settings, "--node-name", "near", "--near-memory", "8")
-    with InstalledCluster([1, 1, 1], "--insecure") as cluster, NearNode(cluster.nodes[0].peer, path, *flags):
+    with InstalledCluster([1, 1, 1], "--insecure") as cluster, NearMember(cluster.nodes[0].peer, path, *flags):
         nodes = cluster.nodes
         cluster.await_ring(4)
 

@@ -97,8 +97,7 @@ class Target:
                 stack.enter_context(SASLServer())
             else:
                 cluster = stack.enter_context(OwnOptions(self._options, self._key))
-                key = ("--cluster-key-file", str(self._key))
-                stack.enter_context(NearNode(cluster.nodes[0].peer, NEAR_SOCKET, *key))
+                stack.enter_context(NearNode(cluster.nodes[0].name, NEAR_SOCKET))
             # It is limits' own, to which no other server belongs.
             stack.enter_context(Server(self.kind, unix_socket=SOCKET))
             self._stack = stack.pop_all()
