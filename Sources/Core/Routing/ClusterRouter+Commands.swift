@@ -33,7 +33,7 @@ extension ClusterRouter {
         {
             return
         }
-        forwarder.forward(command, text, to: member, of: connection)
+        forwarder.submit(command, text, to: member, of: connection)
     }
 
     /// Adds a key of a multi-key read to the batch that will be sent to the key's owner.

@@ -165,7 +165,7 @@ final class Bench {
         sent.isToHolder = isToHolder
         let place = place(member)
         Array(text.utf8).withUnsafeBytes {
-            router.forwarder.forward(sent, $0, to: place, of: connection)
+            router.forwarder.submit(sent, $0, to: place, of: connection)
         }
         settle()
     }

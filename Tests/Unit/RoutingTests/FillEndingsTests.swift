@@ -34,10 +34,10 @@ import Testing
         #expect(isHeld && isHeldToo && endings.hasListeners)
         run("set k 0 0 1\r\nx\r\n")
         endings.collect(from: &bench.shard)
-        #expect(endings.hasUndispatched)
-        let news = endings.dispatch()
+        #expect(endings.hasUndistributed)
+        let news = endings.distribute()
         #expect(news.map(\.loop) == [2] && news.map(\.hash) == [hash])
-        #expect(endings.hasEnded && !endings.hasUndispatched)
+        #expect(endings.hasEnded && !endings.hasUndistributed)
         let ended = endings.takeEnded()
         #expect(ended.map(\.hash) == [hash] && ended.map(\.listeners) == [[node]])
         #expect(!endings.hasEnded && !endings.hasListeners)
@@ -48,8 +48,8 @@ import Testing
         let isHeld = endings.listen(hash, in: bench, at: now)
         let later = now + FillLeases.firstLength
         endings.step(in: bench, at: now)
-        let isEarly = endings.hasUndispatched
+        let isEarly = endings.hasUndistributed
         endings.step(in: bench, at: later)
-        #expect(isHeld && !isEarly && endings.hasUndispatched)
+        #expect(isHeld && !isEarly && endings.hasUndistributed)
     }
 }

@@ -201,7 +201,7 @@ import Testing
             others.append(bench.connect())
             let text = Array("get a\r\n".utf8)
             text.withUnsafeBytes {
-                bench.router.forwarder.forward(
+                bench.router.forwarder.submit(
                     PeerCommand(.get, KeyHash(value: 1), .end), $0, to: 1,
                     of: others[others.count - 1])
             }

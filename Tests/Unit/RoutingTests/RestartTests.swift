@@ -81,7 +81,7 @@ import Testing
             Array("get \(key)\r\n".utf8).withUnsafeBytes { text in
                 let (command, place) = (bench.peerCommand("get \(key)\r\n"), bench.place(1))
                 for _ in 0..<512 {
-                    bench.router.forwarder.forward(command, text, to: place, of: other)
+                    bench.router.forwarder.submit(command, text, to: place, of: other)
                 }
             }
         }

@@ -150,7 +150,7 @@ import Testing
         let client = forwarder.replies.connect(1)
         let command = PeerCommand(.set, KeyHash(value: 1), .error)
         Array("set a 0 0 1\r\n1\r\n".utf8).withUnsafeBytes {
-            forwarder.forward(command, $0, to: 0, of: client)
+            forwarder.submit(command, $0, to: 0, of: client)
         }
         let (retries, progress) = (
             forwarder.waits.parked[.owner], forwarder.replies.progress(of: client)

@@ -113,15 +113,15 @@ extension ClusterRouter {
                 ?? self.line.loneKey.line(of: command.key, command.hash, verb, exptime: exptime)
             forward(sent, text, to: member, of: queue, behind: &reply)
         } else {
-            forward(command, to: member, isToHolder: isToHolder, of: queue, behind: &reply)
+            translate(command, for: member, isToHolder: isToHolder, of: queue, behind: &reply)
         }
         return .forwarded
     }
 
-    /// Gathers one of a retrieval's several keys, or forwards any other command as text.
+    /// Turns a command into the text that is forwarded, or gathers one of a retrieval's keys.
     @inline(never)
-    private mutating func forward(
-        _ command: KeyedCommand, to member: Int, isToHolder: Bool,
+    private mutating func translate(
+        _ command: KeyedCommand, for member: Int, isToHolder: Bool,
         of connection: ConnectionNumber, behind reply: inout ReplyBuffer
     ) {
         let key = command.key

@@ -15,7 +15,7 @@ struct FillEndings: Sendable {
     /// The fill leases that have ended but have not been reported to the event loops yet.
     private var endings: [FillLeases.Ending] = []
     /// True if some fill leases have ended and the event loops must be notified.
-    var hasUndispatched: Bool { !endings.isEmpty }
+    var hasUndistributed: Bool { !endings.isEmpty }
     /// The keys whose fill leases have ended, so that reads waiting for them can be retried.
     private var over: [KeyHash] = []
     /// True if a fill lease has ended and the reads waiting for it have not been woken yet.
@@ -38,7 +38,7 @@ struct FillEndings: Sendable {
     ///
     /// This loop's notifications are queued. Those for other loops are returned for the caller to
     /// send.
-    mutating func dispatch() -> [(loop: Int, hash: KeyHash)] {
+    mutating func distribute() -> [(loop: Int, hash: KeyHash)] {
         let ended = endings
         endings.removeAll(keepingCapacity: true)
         var news: [(loop: Int, hash: KeyHash)] = []

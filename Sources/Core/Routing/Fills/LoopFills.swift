@@ -48,13 +48,13 @@ struct LoopFills {
     /// True if ``finishTurn(at:hasRoom:_:)`` has work, now or later.
     @inline(__always)
     var isBusy: Bool {
-        endings.hasUndispatched || endings.hasEnded || reads.hasReady || reads.isWaiting
+        endings.hasUndistributed || endings.hasEnded || reads.hasReady || reads.isWaiting
             || endings.hasListeners
     }
 
     /// Returns the time by which ``finishTurn(at:hasRoom:_:)`` must be called, while it is busy.
     func nextDeadline(after now: Instant) -> Instant {
-        if endings.hasUndispatched || endings.hasEnded { return now }
+        if endings.hasUndistributed || endings.hasEnded { return now }
         return reads.hasReady ? now + .milliseconds(1) : nextStep
     }
 
@@ -242,7 +242,7 @@ struct LoopFills {
                 ask(connection, at: now, &forwarder)
             }
         }
-        for (loop, hash) in endings.dispatch() { host.notify(.mail(.fillOver(hash), loop: loop)) }
+        for (loop, hash) in endings.distribute() { host.notify(.mail(.fillOver(hash), loop: loop)) }
         for (hash, listeners) in endings.takeEnded() {
             let message = CoherenceMessage(
                 sender: forwarder.id, body: .fillOver(hash, wasHeld: true))

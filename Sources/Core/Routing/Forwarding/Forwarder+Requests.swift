@@ -1,5 +1,11 @@
 // Forwards commands to the owners of their keys, reserving a slot for each in its connection's
-// reply queue.
+// reply queue. `ClusterRouter.forward` begins these steps:
+//
+//     submit       reserves the reply slot, and creates the request
+//     assign       picks the link to a member
+//     offer        lets the link take the request, or else parks or fails it
+//     issue        sets the deadline, and keeps the text if it may be needed again
+//     appendFrame  writes the frame to the link's buffer
 internal import MemcacheProtocol
 internal import Placement
 internal import Primitives
@@ -7,11 +13,11 @@ internal import Primitives
 extension Forwarder {
     // MARK: Commands
 
-    /// Forwards a command to a member and reserves the connection's next reply slot for it.
+    /// Reserves the connection's next reply slot for a command, and forwards it to a member.
     ///
     /// If the link is not open, the command fails immediately. The exception is a link's first
     /// connection attempt, for which the command waits.
-    mutating func forward(
+    mutating func submit(
         _ command: borrowing PeerCommand, _ text: UnsafeRawBufferPointer, to member: Int,
         of connection: ConnectionNumber
     ) {
@@ -26,20 +32,20 @@ extension Forwarder {
         if command.isChosen && command.failure.isOfChange {
             queue.pointee.keys.noteWrite(command.hash, slot: request.slot)
         }
-        send(request, text, to: member, queue)
+        assign(request, text, to: member, queue)
     }
 
-    /// Sends a request whose reply slot is already reserved.
+    /// Passes a request whose reply slot is already reserved to a member's link.
     ///
     /// `member` can be this node, if it owns the key but may not serve it yet. In that case the
     /// request is queued for a retry.
     @inline(__always)
-    mutating func send(
+    mutating func assign(
         _ request: PendingRequest, _ text: UnsafeRawBufferPointer, to member: Int,
         _ queue: UnsafeMutablePointer<ReplyQueue>
     ) {
         if let link = links.number(at: member) {
-            guard dispatch(request, text, over: link) else { return }
+            guard offer(request, text, to: link) else { return }
         } else if !keepForRetry(request, Array(text), epoch: 0) {
             return fail(request, isKnown: true)
         }
@@ -56,7 +62,7 @@ extension Forwarder {
             return fail(request, isKnown: true)
         }
         queue.pointee.setReserved(read.slot, false)
-        read.text.withUnsafeBytes { _ = dispatch(request, $0, over: link) }
+        read.text.withUnsafeBytes { _ = offer(request, $0, to: link) }
     }
 
     /// Adds a read to the previous read's frame, or returns false if it needs a frame of its own.
@@ -108,18 +114,18 @@ extension Forwarder {
 
     // MARK: Frames
 
-    /// Sends a request, or parks it until its link opens.
+    /// Issues a request if its link takes it, or parks it until the link opens.
     ///
     /// If neither is possible and the request cannot wait for an owner, this fails the request and
     /// returns false.
-    mutating func dispatch(
-        _ request: PendingRequest, _ text: UnsafeRawBufferPointer, over number: Int
+    mutating func offer(
+        _ request: PendingRequest, _ text: UnsafeRawBufferPointer, to number: Int
     ) -> Bool {
         if let link = links[number] {
             if link.pointee.takesRequests,
                 let open = link.pointee.state.open
             {
-                send(request, text, over: link, open)
+                issue(request, text, over: link, open)
                 return true
             }
             if park(request, text, on: number) { return true }
@@ -146,8 +152,8 @@ extension Forwarder {
         return park(command)
     }
 
-    /// Appends a request's frame to a link's output.
-    mutating func send(
+    /// Puts a request in flight on an open link, and keeps its text if it may be needed again.
+    mutating func issue(
         _ request: PendingRequest, _ text: UnsafeRawBufferPointer,
         over link: UnsafeMutablePointer<Link>, _ open: UnsafeMutablePointer<OpenLink>
     ) {
@@ -164,13 +170,13 @@ extension Forwarder {
         }
         links.activate(link)
         let isLarge = text.count >= SendBuffer.largeBytes
-        send(request, text, isLarge: isLarge, by: latest, over: open, &link.pointee.output.bytes)
+        appendFrame(request, text, isLarge: isLarge, by: latest, over: open, &link.pointee.output.bytes)
         if isLarge { link.pointee.output.append(large: text) }
     }
 
     /// Appends a request's frame, but only its header if `text` is large.
     @inline(__always)
-    private mutating func send(
+    private mutating func appendFrame(
         _ request: PendingRequest, _ text: UnsafeRawBufferPointer, isLarge: Bool,
         by latest: Instant,
         over link: UnsafeMutablePointer<OpenLink>, _ output: inout ByteWriter

@@ -68,7 +68,7 @@ extension Forwarder {
             let link = backup.map({ findLink(to: $0.node) }) ?? findLink(toOwnerOf: key.span.bytes)
         else { return fail(retry.request, isKnown: true) }
         if now >= request.lastSending { request.postponeDeadline(from: now) }
-        retry.text.withUnsafeBytes { _ = dispatch(request, $0, over: link) }
+        retry.text.withUnsafeBytes { _ = offer(request, $0, to: link) }
     }
 
     /// Returns true if a reply could show a value that an earlier, waiting write has replaced.

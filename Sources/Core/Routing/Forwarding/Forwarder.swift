@@ -1,6 +1,6 @@
 // One event loop's requests to other nodes, including the handling of refusals and timeouts.
 //
-//     client ─▶ forward ─▶ a slot in the connection's reply queue ─▶ a frame to the key's owner
+//     client ─▶ submit ──▶ a slot in the connection's reply queue ─▶ a frame to the key's owner
 //     owner  ─▶ receive ─▶ a reply: fills the slot, and is sent after all earlier replies
 //                      └─▶ a refusal: the request is resent to the owner in the next table
 //     time   ─▶ tick ────▶ no reply within a second: the outcome is unknown; nothing is resent

@@ -162,7 +162,7 @@ struct GatheredLine: ~Copyable {
                 queue.pointee.keys.noteWrite(command.hash, slot: request.slot)
             }
             texts[member].end()
-            forwarder.send(request, texts[member].bytes, to: member, queue)
+            forwarder.assign(request, texts[member].bytes, to: member, queue)
         }
         queue.pointee.keys.endLine(isIdle: queue.pointee.isDrained)
     }

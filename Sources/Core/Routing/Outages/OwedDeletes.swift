@@ -160,7 +160,7 @@ struct OwedDeletes {
             slot: nextNumber, isUnordered: false, at: forwarder.now)
         request.line = PendingRequest.owedDelete
         Self.text(key, debt, forwarder).withUnsafeBytes {
-            forwarder.send(request, $0, over: link, open)
+            forwarder.issue(request, $0, over: link, open)
         }
         // The statistic counts only clients' requests.
         forwarder.sentCounts.first -= 1

@@ -120,7 +120,7 @@ extension Forwarder {
                 continue
             }
             if reason == .restart { command.request.postponeDeadline(from: now) }
-            command.text.withUnsafeBytes { _ = dispatch(command.request, $0, over: link) }
+            command.text.withUnsafeBytes { _ = offer(command.request, $0, to: link) }
         }
     }
 

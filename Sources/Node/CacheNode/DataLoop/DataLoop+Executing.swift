@@ -91,7 +91,7 @@ extension DataLoop {
         case .binaryAnswer(let command):
             answerBinary(Int(command), window: Int(entry.pointee.window))
         case .elsewhere(let step):
-            dispatch(entry, step, connection)
+            delegate(entry, step, connection)
         case .overdue:
             break
         case .requestStart, .requestEnd, .requestRefused:

@@ -83,7 +83,7 @@ extension DataLoop {
 
     /// Lets the router serve a routed command or key, and counts the outcome.
     @inline(never)
-    mutating func dispatch(
+    mutating func delegate(
         _ entry: UnsafeMutablePointer<BatchEntry>, _ step: RoutedCommand,
         _ connection: ConnectionPointer
     ) {
