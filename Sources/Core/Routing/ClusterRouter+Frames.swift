@@ -158,7 +158,7 @@ extension ClusterRouter {
     /// keys next.
     public mutating func refusal(of frame: PeerFrame) -> ServeGate.Refusal? {
         guard let gate else { return .behind }
-        if isCareful {
+        if !precautions.isEmpty {
             backups.isAskedAsBackup = frame.kind == .backupRead
             if backups.isAskedAsBackup { backups.readCount += 1 }
         }
@@ -188,7 +188,7 @@ extension ClusterRouter {
         if let pass { note = pass.screen(note) { forwarder.guests.hotKeys.contains($0) } }
         backups.notedRepeat = note.repeated.map { (frame, $0) }
         // Even a node that has given up its backups must not run a write twice.
-        if note.repeated != nil { isCareful = true }
+        if note.repeated != nil { precautions.insert(.repeatedWrite) }
         deferred.apply(note, of: node, in: frame, gate, at: now)
     }
 
@@ -205,7 +205,8 @@ extension ClusterRouter {
             identifier, deadline: deadline, isUnordered: isUnordered, isOverdue: isOverdue,
             epoch: forwarder.epoch, at: now.instant,
             note: deferred.takeReplyNote(identifier, deadline: deadline), into: &reply)
-        if isCareful {
+        // Under any precaution a command looks at `servedRepeat`, so it must not be an earlier one.
+        if !precautions.isEmpty {
             backups.servedRepeat = backups.notedRepeat.take().flatMap {
                 $0.frame.identifier == identifier && $0.frame.deadline == deadline ? $0.write : nil
             }

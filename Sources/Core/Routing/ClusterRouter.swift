@@ -64,11 +64,11 @@ public struct ClusterRouter: ~Copyable {
     var answers: [CoherenceMessage] = []
     /// True while keys of a command line are batched and not yet sent to other nodes.
     ///
-    /// This and ``isCareful`` are stored properties because event loops check them for every
+    /// This and ``precautions`` are stored properties because event loops check them for every
     /// command.
     public internal(set) var isGathering = false
-    /// True if a command may have to wait behind a deferred one, or for a backup.
-    @usableFromInline var isCareful = false
+    /// The reasons for which a command may need more than to run on its shard.
+    @usableFromInline var precautions: Precautions = []
     /// True while a command from this event loop waits for its key's copies to be invalidated.
     public var hasDeferred: Bool { !deferred.replies.isEmpty }
     /// True if the node is configured for a cluster, even if it has not joined yet.
@@ -214,7 +214,7 @@ public struct ClusterRouter: ~Copyable {
         if !values.isEmpty { finishFlashTurn(hasRoom: hasRoom) }
         if restart.isBusy { restart.step(host, &forwarder) }
         guard gate != nil else { return }
-        if isCareful { finishBackupTurn() }
+        if !precautions.isEmpty { finishBackupTurn() }
         copies.renewLeases(bootID: bootID, &forwarder)
         if forwarder.waits.parked.reasons[.owner] { outages.resend(&forwarder) }
         if outages.isBusy(forwarder) { outages.step(&forwarder) }
@@ -246,7 +246,7 @@ public struct ClusterRouter: ~Copyable {
         if deferred.isWaiting { next = min(next, deferred.nextDeadline) }
         if handOffs.isActive { next = min(next, handOffs.nextDeadline(after: now)) }
         if !values.isEmpty { next = min(next, values.nextDeadline(after: now)) }
-        if isCareful { next = min(next, backups.nextDeadline(after: now)) }
+        if !precautions.isEmpty { next = min(next, backups.nextDeadline(after: now)) }
         return next
     }
 
@@ -305,7 +305,7 @@ public struct ClusterRouter: ~Copyable {
         handOffs.install(own, in: host, host, at: host.now, effects: &effects)
         tell(effects)
         backups.install(next.table, bootID: bootID, host)
-        reviewCare()
+        reviewPrecautions()
         copies.refresh(forwarder)
     }
 

@@ -87,7 +87,7 @@ extension ClusterRouter {
         guard waits.nextEnd <= waits.throttled.nextDeadline else {
             throw BrokenInvariant(description: "no timer ends the wait of a throttled reply")
         }
-        guard backups.awaited.isEmpty || isCareful else {
+        guard backups.awaited.isEmpty || precautions.contains(.awaitedChanges) else {
             throw BrokenInvariant(description: "no turn looks for the backup node's confirmations")
         }
     }

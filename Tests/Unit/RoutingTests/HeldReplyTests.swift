@@ -132,7 +132,8 @@ import Testing
         _ = bench.withCommand(set(key)) { bench.submit($0, of: client) }
         bench.router.handleMail(.backups)
         bench.turn()
-        #expect(bench.router.isCareful && bench.waitMilliseconds(longest: 100) > 0)
+        #expect(bench.router.precautions.contains(.deferredCommands))
+        #expect(bench.waitMilliseconds(longest: 100) > 0)
     }
 
     // MARK: Flash

@@ -7,7 +7,7 @@ extension ClusterRouter {
     /// Returns true if the cluster backs up a key, so that its commands wait for an owner.
     @inline(__always)
     public func isChosen(_ key: UnsafeRawBufferPointer) -> Bool {
-        isCareful && backups.chosen.contains(key.bytes)
+        precautions.contains(.backups) && backups.chosen.contains(key.bytes)
     }
 
     /// True while the node sends or keeps backups, or is giving them up.
@@ -21,7 +21,7 @@ extension ClusterRouter {
     /// Does the periodic work for backups; call this on every tick.
     public mutating func tendBackups() {
         backups.tend(host, &forwarder)
-        reviewCare()
+        reviewPrecautions()
     }
 
     /// The replies that wait for a confirmation, and the reads taken as a backup node so far.

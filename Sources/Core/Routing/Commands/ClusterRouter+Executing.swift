@@ -58,7 +58,7 @@ extension ClusterRouter {
         // Until an owed delete is done, the key's reads miss and its writes wait.
         if !isPeer && outages.owes(hash) { return .unsettled }
         let place = KeyPlace(ServeGate.verdict(gate, key.bytes, hash), isPeer: isPeer)
-        guard isCareful else { return place }
+        guard precautions.contains(.backups) else { return place }
         // A miss would be wrong if the item is yet to be loaded.
         if case .here = place, backups.loadingUntil != nil, isChosen(key) { return .unsettled }
         guard case .moved = place, isRead, backups.isAskedAsBackup, backups.loadingUntil == nil
@@ -137,8 +137,8 @@ extension ClusterRouter {
         _ command: KeyedCommand, of connection: inout RoutedConnection, notBefore: Version,
         in shard: inout ShardInstance, reply: inout ReplyBuffer
     ) -> Execution {
-        if isCareful,
-            let execution = executeCarefully(
+        if !precautions.isEmpty,
+            let execution = executeWithPrecautions(
                 command, of: &connection, notBefore: notBefore, in: &shard, reply: &reply)
         {
             return execution
@@ -149,14 +149,9 @@ extension ClusterRouter {
             command, of: &connection, at: moment, isBackedUp: false, in: &shard, reply: &reply)
     }
 
-    /// Updates ``isCareful``.
-    mutating func reviewCare() {
-        isCareful = hasDeferred || hasBackups || !backups.awaited.isEmpty || values.isForced
-    }
-
     /// Executes a command that may have to wait, or returns nil if it is an ordinary one.
     @usableFromInline @inline(never)
-    mutating func executeCarefully(
+    mutating func executeWithPrecautions(
         _ command: KeyedCommand, of connection: inout RoutedConnection, notBefore: Version,
         in shard: inout ShardInstance, reply: inout ReplyBuffer
     ) -> Execution? {
@@ -357,8 +352,7 @@ extension ClusterRouter {
         let place = DeferredReply(
             connection: connection, command: command, request: request, isPart: isPart)
         deferred.expect(place, ticket: ticket, &forwarder)
-        isCareful = true
+        precautions.insert(.deferredCommands)
         return true
     }
-
 }

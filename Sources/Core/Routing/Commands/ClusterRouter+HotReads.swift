@@ -27,7 +27,7 @@ extension ClusterRouter {
         _ command: KeyedCommand, notBefore: Version, of connection: RoutedConnection,
         reply: inout ReplyBuffer
     ) -> CommandResult? {
-        if isCareful, isBehindDeferred(command.hash, connection) { return nil }
+        if precautions.contains(.deferredCommands), isBehindDeferred(command.hash, connection) { return nil }
         let moment = Moment(
             now, notBefore: notBefore, writtenSince: ordinaryBound(of: connection, command.key))
         return readHot(command, from: .own, at: moment, &reply)

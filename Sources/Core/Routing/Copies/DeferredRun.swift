@@ -72,7 +72,7 @@ extension ClusterRouter {
     /// Answers a deferred command, or forwards it if it has not run.
     mutating func deliver(_ result: DeferredResult) {
         let reply = deferred.finish(result, &forwarder)
-        reviewCare()
+        reviewPrecautions()
         guard let reply, let grant = result.grant else { return }
         let host = host
         host.use(grant.hash) {

@@ -10,7 +10,7 @@ extension ClusterRouter {
     /// Moves each value to flash before a command uses it, so that tests reach every such path.
     public mutating func forceFlash() {
         values.isForced = true
-        reviewCare()
+        reviewPrecautions()
     }
 
     /// The number of commands to execute at a time while large values come from flash; else nil.

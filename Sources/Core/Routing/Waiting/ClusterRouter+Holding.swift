@@ -30,7 +30,7 @@ extension ClusterRouter {
         if !needs.changes.isEmpty {
             backups.expect(needs.changes, for: ticket, host, at: now.instant)
             // Another loop may have turned backups on in the shards before this one has the table.
-            reviewCare()
+            reviewPrecautions()
         }
         if !needs.gaps.isEmpty { awaitValues(needs.gaps, of: reply, ticket) }
     }
