@@ -305,7 +305,7 @@ extension ClusterRouter {
 
     /// Removes the idle links from ``activeLinks``; call this once their output is sent.
     public mutating func deactivateIdleLinks() {
-        forwarder.links.deactivateIdle(forwarder.outages, at: forwarder.now)
+        forwarder.links.deactivateIdle(forwarder.faults, at: forwarder.now)
     }
 
     /// Checks an active link's timeouts; `isReceiving` is true if a reply is arriving.

@@ -178,7 +178,7 @@ public struct ClusterRouter: ~Copyable {
         forwarder.begin(at: now.instant)
         guard let gate, case let lease = host.lease else { return }
         gate.pointee.begin(lease, at: now.instant)
-        forwarder.outages.noteLease(isHeld: now.instant < lease.end)
+        forwarder.faults.noteLease(isHeld: now.instant < lease.end)
         outages.returnWait.noteLease(isHeld: now.instant < lease.end, at: now.instant)
         outages.begin(isReopening: lease.isReopening)
     }
@@ -218,7 +218,7 @@ public struct ClusterRouter: ~Copyable {
         copies.renewLeases(bootID: bootID, &forwarder)
         if forwarder.waits.parked.reasons[.owner] { outages.resend(&forwarder) }
         if outages.isBusy(forwarder) { outages.step(&forwarder) }
-        if forwarder.outages.hasSlowReplies { forwarder.continueSlowReplies() }
+        if forwarder.faults.hasSlowReplies { forwarder.continueSlowReplies() }
         forwarder.reads.finishTurn(forwarder.links, forwarder.replies.connections, at: now.instant)
         if handOffs.isActive {
             for departure in handOffs.departures {
@@ -228,7 +228,7 @@ public struct ClusterRouter: ~Copyable {
             }
             handOffs.drive(host, forwarder)
         }
-        forwarder.links.review(forwarder.outages, at: now.instant)
+        forwarder.links.review(forwarder.faults, at: now.instant)
     }
 
     /// The time by which the event loop must run its next iteration, even if no event arrives.
@@ -241,7 +241,7 @@ public struct ClusterRouter: ~Copyable {
         next = min(next, outages.nextDeadline(forwarder))
         // Wake up soon to retry, because a routing table change usually completes quickly.
         if forwarder.waits.parked.reasons[.owner] { next = min(next, now + .milliseconds(3)) }
-        if forwarder.outages.isWatching { next = min(next, now + LinkWatch.checkInterval) }
+        if forwarder.faults.isWatching { next = min(next, now + LinkWatch.checkInterval) }
         if fills.isBusy { next = min(next, fills.nextDeadline(after: now)) }
         if deferred.isWaiting { next = min(next, deferred.nextDeadline) }
         if handOffs.isActive { next = min(next, handOffs.nextDeadline(after: now)) }

@@ -96,7 +96,7 @@ extension ClusterRouter {
 extension Forwarder {
     /// Checks that pending requests match the reply slots that wait for them.
     func checkInvariants() throws(BrokenInvariant) {
-        if let broken = links.brokenInvariant(outages) {
+        if let broken = links.brokenInvariant(faults) {
             throw BrokenInvariant(description: broken)
         }
         var claims = Claims()

@@ -36,6 +36,6 @@ extension ClusterRouter {
         for (ticket, isConfirmed) in backups.awaited.takeDue(host, at: now.instant) {
             end(.backup, of: ticket, isMet: isConfirmed)
         }
-        if !backups.awaited.isEmpty { forwarder.outages.hasSlowReplies = true }
+        if !backups.awaited.isEmpty { forwarder.faults.hasSlowReplies = true }
     }
 }

@@ -10,8 +10,8 @@ import Primitives
 
 extension PendingRequest {
     /// True if the request waits for an owner, and gets neither a soft answer nor an owed delete.
-    func waitsForOwner(_ outages: borrowing OutageState) -> Bool {
-        isChosen && !(outages.isEnabled && !isRepeat && (verb == .delete || verb == .metaDelete))
+    func waitsForOwner(_ faults: borrowing FaultState) -> Bool {
+        isChosen && !(faults.answersSoftly && !isRepeat && (verb == .delete || verb == .metaDelete))
     }
 }
 
@@ -27,9 +27,9 @@ extension Forwarder {
         let wasToBackup = retry.request.isToBackup
         let isNew = retry.request.attempts <= 2
         if wasToBackup { retry.request.fallback = .none }
-        guard outages.admitsWaiting(isNew: isNew, at: now) else { return false }
+        guard faults.admitsWaiting(isNew: isNew, at: now) else { return false }
         guard !retry.request.failure.isOfChange else {
-            outages.hasSlowReplies = true
+            faults.hasSlowReplies = true
             return failed?.pointee.outage.admitsWrite(isNew: isNew, at: now) != false
         }
         if let failed, !wasToBackup, let place = backup(ofKeyIn: retry.text),

@@ -13,6 +13,8 @@ struct RepeatedWrites {
     /// The most writes; one stays listed until its time for repetitions has passed.
     static let limit = 16_384
 
+    /// True if the owners keep receipts, without which no write is repeated.
+    var isEnabled = false
     private var writes: [Forwarder.Slot: (write: RepeatedWrite, end: Instant)] = [:]
 
     subscript(request: PendingRequest) -> RepeatedWrite? { writes[Forwarder.Slot(request)]?.write }
@@ -51,7 +53,7 @@ extension Forwarder {
         var write = RepeatedWrite(id: 0, epoch: 0)
         if request.isRepeat {
             // No node has held a key since epoch 0, so a write that is no longer listed is refused.
-            write = outages.repeats[request] ?? write
+            write = repeats[request] ?? write
             open.pointee.note = open.pointee.note ?? NearNote()
             open.pointee.note?.repeated = write
         } else {
@@ -61,8 +63,8 @@ extension Forwarder {
                 deadline: open.pointee.clockDistance.reading(at: latest), request.hash)
         }
         var sending = SentLines.Sending(
-            epoch: epoch, steadyDeadline: outages.steadyTime + (request.deadline - now))
-        if outages.mayRepeatWrites, !request.isPart { sending.attempt = (write, latest) }
+            epoch: epoch, steadyDeadline: faults.steadyTime + (request.deadline - now))
+        if repeats.isEnabled, !request.isPart { sending.attempt = (write, latest) }
         request.line = link.pointee.lines.add(text, sending)
         return latest
     }
@@ -74,7 +76,7 @@ extension Forwarder {
         guard let (write, end) = sending.attempt,
             replies.connections.find(request.connection)?.pointee.keys.isWrittenAgain(
                 request.hash, after: request.slot) == false,
-            outages.repeats.add(write, for: request)
+            repeats.add(write, for: request)
         else { return false }
         var request = request
         request.fallback = .repetition

@@ -178,7 +178,7 @@ struct LoopBackups {
         let now = forwarder.now
         let shards = (host.count + host.loops - 1) / host.loops
         host.forEach(of: host.loop, among: host.loops) { $0.tendBackups(of: shards, at: now) }
-        forwarder.outages.repeats.expire(at: now)
+        forwarder.repeats.expire(at: now)
         if host.loop == 0 {
             reporter.report(plan, host, at: forwarder.now)
             askForReadItems(plan, host, &forwarder)

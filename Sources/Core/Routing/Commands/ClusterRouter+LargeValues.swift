@@ -200,7 +200,7 @@ extension ClusterRouter {
         let place = place(key, hash, isRead: false, isPeer: connection.isPeer)
         guard case .here(let notBefore) = place else {
             // With soft answers, the deletion is owed if the key has no owner now.
-            guard replaces, !connection.isPeer, place.isElsewhere || forwarder.outages.isEnabled,
+            guard replaces, !connection.isPeer, place.isElsewhere || forwarder.faults.answersSoftly,
                 case .member(let owner, _) = chooseRoute(
                     [command], key.bytes, hash, place, isAlone: false, of: connection.queue)
             else { return nil }

@@ -75,7 +75,7 @@ extension ClusterRouter {
     /// The table says whether the key is chosen, and whether a write may get a soft answer.
     @inline(never)
     private mutating func waitsForFirstTable(_ connection: inout RoutedConnection) -> Bool {
-        guard gate == nil, !connection.isPeer, forwarder.outages.isStarting(at: now.instant) else {
+        guard gate == nil, !connection.isPeer, forwarder.faults.isStarting(at: now.instant) else {
             return false
         }
         let number = queue(of: &connection)
@@ -137,7 +137,7 @@ extension ClusterRouter {
         }
         // A write waits until this node may serve its key, whereas a read misses at once.
         guard isChange else { return .refused(place.refusal) }
-        if place == .withheld, forwarder.outages.admits(command.pointee, at: now.instant) {
+        if place == .withheld, forwarder.faults.admits(command.pointee, at: now.instant) {
             return .member(own, isToHolder: false)
         }
         return place == .unsettled ? .member(own, isToHolder: false) : .refused(place.refusal)

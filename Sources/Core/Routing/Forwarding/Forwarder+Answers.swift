@@ -157,7 +157,7 @@ extension Forwarder {
             payload.count > 1, let queue = replies.connections.find(request.connection)
         else { return false }
         let isPassing = reason == .moved || reason == .unsettled
-        if request.waitsForOwner(outages) {
+        if request.waitsForOwner(faults) {
             let text = Array(payload.dropFirst())
             guard reason != .overtaken, reason != .inDoubt,
                 parser.hash(ofKeyIn: text) == request.hash

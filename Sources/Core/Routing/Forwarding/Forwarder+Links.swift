@@ -127,8 +127,8 @@ extension Forwarder {
         if looked.pointee.hold != nil { reviewHold(of: link) }
         if let open = looked.pointee.state.open {
             if open.pointee.inFlight > 0 { loseExpired(on: link, looked, open, isReceiving) }
-            if outages.isWatchful || open.pointee.watch.isSilent {
-                if looked.pointee.watch(open, &outages, at: now) {
+            if faults.isWatchful || open.pointee.watch.isSilent {
+                if looked.pointee.watch(open, &faults, at: now) {
                     for read in open.pointee.takeReads() { lose(read, on: looked) }
                 }
                 if open.pointee.stallIfSilent() { effects.append(.suspect(link: link)) }
@@ -150,8 +150,8 @@ extension Forwarder {
         _ isReceiving: Bool
     ) {
         // An owner that answers probes may be holding its replies for a silent backup node.
-        let extra = outages.hasBackups && open.pointee.isAnswering ? WaitReason.backup.timeout : nil
-        if extra != nil { outages.hasSlowReplies = true }
+        let extra = faults.hasBackups && open.pointee.isAnswering ? WaitReason.backup.timeout : nil
+        if extra != nil { faults.hasSlowReplies = true }
         while let late = open.pointee.takeExpired(at: now, extendedBy: extra) {
             lose(late, on: link)
             // The link is not stalled if it is busy receiving a large reply.

@@ -146,7 +146,7 @@ extension Forwarder {
         if !isHeld {
             // With soft answers, a request waits only as long as for an owner.
             command.end =
-                outages.isEnabled
+                faults.answersSoftly
                 ? request.deadline - PendingRequest.timeout + Outage.writeWait : request.deadline
         }
         return park(command)
@@ -159,12 +159,12 @@ extension Forwarder {
     ) {
         var request = request
         var latest = request.deadline - PendingRequest.turnMargin
-        if request.isChosen, request.failure.isOfChange, request.waitsForOwner(outages) {
+        if request.isChosen, request.failure.isOfChange, request.waitsForOwner(faults) {
             latest = prepare(chosenWrite: &request, text, over: link, open)
         } else if (request.failure.mayBeSoft || request.isChosen)
             && request.line == PendingRequest.noLine
         {
-            let deadline = outages.steadyTime + (request.deadline - now)
+            let deadline = faults.steadyTime + (request.deadline - now)
             request.line = link.pointee.lines.add(
                 text, SentLines.Sending(epoch: epoch, steadyDeadline: deadline))
         }

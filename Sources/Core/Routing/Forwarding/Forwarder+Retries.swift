@@ -34,9 +34,9 @@ extension Forwarder {
         retry.epoch = epoch
         let failed = link.flatMap { links[$0] }
         if let failed { links.activate(failed) }
-        if request.waitsForOwner(outages) {
+        if request.waitsForOwner(faults) {
             guard isWhole, prepareWait(&retry, failedOn: failed) else { return false }
-        } else if !outages.soften(&retry, isWhole: isWhole, failed, parser, at: now) {
+        } else if !faults.soften(&retry, isWhole: isWhole, failed, parser, at: now) {
             guard link == nil else { return false }
             retry.end = request.lastSending
         }

@@ -38,7 +38,9 @@ public struct Forwarder: ~Copyable {
     /// The connections, commands and replies that wait.
     var waits = Waits()
     /// The state that decides whether a write without an owner waits or fails.
-    var outages = OutageState()
+    var faults = FaultState()
+    /// The writes of chosen keys that are being repeated.
+    var repeats = RepeatedWrites()
     /// The holders that recently refused a read because they had no copy.
     var refusals = HolderRefusals()
     /// The links that guests have opened.
@@ -62,7 +64,7 @@ public struct Forwarder: ~Copyable {
     /// Sets the current time, at the start of an event loop iteration or during one.
     mutating func begin(at now: Instant) {
         assert(now >= self.now, "time ran backwards: \(self.now) -> \(now)")
-        outages.begin(after: now - self.now)
+        faults.begin(after: now - self.now)
         self.now = now
     }
 
@@ -82,7 +84,8 @@ public struct Forwarder: ~Copyable {
             links[number]?.pointee.isRetiring = true
             forgetIfRetired(number)
         }
-        outages.install(table, isGuest: asGuest != nil)
+        faults.install(table, isGuest: asGuest != nil)
+        repeats.isEnabled = table.topology.hasBackupRoles
         self.table = table
         epoch = table.epoch
         for queue in replies.connections.queues where queue.pointee.waitingCount > 0 {

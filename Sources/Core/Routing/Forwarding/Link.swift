@@ -139,13 +139,13 @@ struct Link: ~Copyable {
 
     /// True if the link is open and has nothing to send, await or check.
     @inline(__always)
-    func isIdle(_ outages: borrowing OutageState) -> Bool {
+    func isIdle(_ faults: borrowing FaultState) -> Bool {
         guard let open = state.open, open.pointee.inFlight == 0, output.unsent == 0 else {
             return false
         }
         return open.pointee.isAnswering && !open.pointee.isLagging && !isRetiring && !hasBlocked
             && hold == nil && outage == nil
-            && (!outages.isWatchful || open.pointee.watch.isIdle)
+            && (!faults.isWatchful || open.pointee.watch.isIdle)
     }
 }
 

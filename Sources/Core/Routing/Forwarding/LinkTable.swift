@@ -77,16 +77,16 @@ public struct LinkTable: ~Copyable {
 
     /// Activates all links if their clocks are due, or an outage concerns every link.
     @inline(__always)
-    mutating func review(_ outages: borrowing OutageState, at now: Instant) {
-        if now >= nextReview || outages.hasLostLease && outages.isEnabled { activateAll() }
+    mutating func review(_ faults: borrowing FaultState, at now: Instant) {
+        if now >= nextReview || faults.hasLostLease && faults.answersSoftly { activateAll() }
     }
 
     /// Removes the idle links from ``active``.
-    mutating func deactivateIdle(_ outages: borrowing OutageState, at now: Instant) {
+    mutating func deactivateIdle(_ faults: borrowing FaultState, at now: Instant) {
         var kept = 0
         for position in active.indices {
             guard let link = self[active[position]] else { continue }
-            if link.pointee.isIdle(outages), let open = link.pointee.state.open {
+            if link.pointee.isIdle(faults), let open = link.pointee.state.open {
                 link.pointee.isActive = false
                 let due = max(open.pointee.refreshDue, now)
                 nextReview = min(nextReview, due + Self.reviewDelay)
@@ -99,14 +99,14 @@ public struct LinkTable: ~Copyable {
     }
 
     /// Describes a link that has work and would not be visited, or returns nil if there is none.
-    func brokenInvariant(_ outages: OutageState) -> String? {
+    func brokenInvariant(_ faults: FaultState) -> String? {
         for case let link? in places {
             let number = link.pointee.number
             let isActive = link.pointee.isActive
             guard active.count(where: { $0 == number }) == (isActive ? 1 : 0) else {
                 return "link \(number) is listed wrongly among the active links"
             }
-            if !isActive && !link.pointee.isIdle(outages) {
+            if !isActive && !link.pointee.isIdle(faults) {
                 return "link \(number) has work, but is not active"
             }
         }

@@ -136,7 +136,7 @@ extension Forwarder {
     ///
     /// A `noreply` write does not count, because its client has not been waiting for it.
     fileprivate func hasChosenWrite(of connection: ConnectionNumber, since time: Instant) -> Bool {
-        guard outages.hasBackups else { return false }
+        guard faults.hasBackups else { return false }
         func isWaiting(_ request: PendingRequest) -> Bool {
             request.connection == connection && request.isChosen && request.failure == .error
                 && request.beganAt <= time

@@ -9,7 +9,7 @@ extension Forwarder {
         isWhole: Bool = true
     ) -> Bool {
         let isHeld =
-            (request.isChosen || outages.isEnabled && request.failure.mayBeSoft)
+            (request.isChosen || faults.answersSoftly && request.failure.mayBeSoft)
             && keepForRetry(request, Array(text), epoch: 0, failedOn: link, isWhole: isWhole)
         if !isHeld { fail(request, isKnown: true) }
         return isHeld
@@ -31,11 +31,11 @@ extension Forwarder {
     /// Handles a request that was sent and will get no reply.
     mutating func lose(_ request: PendingRequest, on link: UnsafeMutablePointer<Link>) {
         guard request.line != PendingRequest.owedDelete else {
-            return outages.deleteResults.append((request.slot, nil))
+            return faults.deleteResults.append((request.slot, nil))
         }
-        if request.waitsForOwner(outages) { return lose(chosen: request, on: link) }
+        if request.waitsForOwner(faults) { return lose(chosen: request, on: link) }
         guard let write = link.pointee.doubt(request, parser),
-            outages.admitsWrite(isNew: false, at: now), park(write)
+            faults.admitsWrite(isNew: false, at: now), park(write)
         else { return fail(request, isKnown: false) }
     }
 
@@ -45,10 +45,10 @@ extension Forwarder {
         _ request: PendingRequest, _ frame: PeerFrame, _ payload: UnsafeRawBufferPointer,
         _ link: Int
     ) -> Bool {
-        let isSoft = outages.isEnabled && !request.waitsForOwner(outages)
+        let isSoft = faults.answersSoftly && !request.waitsForOwner(faults)
         switch links[link]?.pointee.endWrite(request, frame, payload, parser, isSoft: isSoft) {
         case .ordinary, nil: return false
-        case .owedDelete(let epoch): outages.deleteResults.append((request.slot, epoch))
+        case .owedDelete(let epoch): faults.deleteResults.append((request.slot, epoch))
         case .refused(let text, let isWhole):
             _ = text.withUnsafeBytes { holdOrFail(request, $0, failedOn: link, isWhole: isWhole) }
         }

@@ -57,15 +57,15 @@ extension Link {
     /// - Returns: True if it has just stopped using the peer, so the caller must fail the reads.
     @inline(__always)
     mutating func watch(
-        _ open: UnsafeMutablePointer<OpenLink>, _ outages: inout OutageState, at now: Instant
+        _ open: UnsafeMutablePointer<OpenLink>, _ faults: inout FaultState, at now: Instant
     ) -> Bool {
         // A node that is cut off must find its idle links dead before it sends writes into them.
-        if outages.hasLostLease { open.pointee.watch.isDoubted = true }
-        outages.isChecked = true
+        if faults.hasLostLease { open.pointee.watch.isDoubted = true }
+        faults.isChecked = true
         open.pointee.watch.check(isAwaited: open.pointee.inFlight > 0, at: now)
         if open.pointee.inFlight > 0 || open.pointee.watch.isSilent || open.pointee.watch.isDoubted
         {
-            outages.isWatching = true
+            faults.isWatching = true
         }
         if open.pointee.watch.beginProbe(at: now) {
             // Epoch 0 keeps the peer from waiting for this node's table.
@@ -73,7 +73,7 @@ extension Link {
                 .encode(into: &output.bytes)
         }
         let silence = open.pointee.watch.silence
-        if silence >= Outage.writeWait { outages.hasSlowReplies = true }
+        if silence >= Outage.writeWait { faults.hasSlowReplies = true }
         guard silence >= Outage.writeWait, !open.pointee.watch.isSilent else {
             if outage?.isIdle(at: now) == true && takesRequests { outage = nil }
             return false

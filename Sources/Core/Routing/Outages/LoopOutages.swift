@@ -193,7 +193,7 @@ struct LoopOutages {
         }
         var write = write
         write.stage = .owed
-        forwarder.outages.hasSlowReplies = true
+        forwarder.faults.hasSlowReplies = true
         return write
     }
 
@@ -216,7 +216,7 @@ struct LoopOutages {
             return nil
         }
         // Wait until the write can no longer be executed, in case its old owner comes back.
-        if let end = write.sent?.sending.steadyDeadline, forwarder.outages.steadyTime < end {
+        if let end = write.sent?.sending.steadyDeadline, forwarder.faults.steadyTime < end {
             return write
         }
         host.useOutageLedger { $0.lateAnswers += 1 }

@@ -202,7 +202,7 @@ struct OwedDeletes {
     /// Handles the deletes that have ended, and returns the owners of the keys that are settled.
     mutating func takeResults(_ forwarder: inout Forwarder) -> [[UInt8]: Ownership] {
         var settled: [[UInt8]: Ownership] = [:]
-        for (number, epoch) in forwarder.outages.deleteResults {
+        for (number, epoch) in forwarder.faults.deleteResults {
             guard let delete = sent.removeValue(forKey: number) else { continue }
             let key = delete.key
             // Under a newer table, a lost owner may have brought the item of an `add` back.
@@ -216,7 +216,7 @@ struct OwedDeletes {
             host.useOutageLedger { $0.remove(KeyHash(of: key.span.bytes), keyBytes: key.count) }
             settled[key] = delete.ownership
         }
-        forwarder.outages.deleteResults.removeAll()
+        forwarder.faults.deleteResults.removeAll()
         if debts.isEmpty {
             debts = [:]
             sent = [:]

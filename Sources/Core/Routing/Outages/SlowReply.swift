@@ -76,8 +76,8 @@ extension Forwarder {
     /// Sends the early bytes that are due for the writes that wait for a lost or silent owner.
     @inline(never)
     mutating func continueSlowReplies() {
-        guard now >= outages.nextSlowCheck else { return }
-        outages.nextSlowCheck = now + LinkWatch.checkInterval / 2
+        guard now >= faults.nextSlowCheck else { return }
+        faults.nextSlowCheck = now + LinkWatch.checkInterval / 2
         // A write that was not sent is answered after 0.4 s, and only a delete waits longer.
         var writes = waits.parked[.delete].map { (request: $0.request, isLost: true) }
         writes += waits.parked[.owner].filter { $0.request.verb == .delete && $0.answer != nil }
@@ -87,14 +87,14 @@ extension Forwarder {
             let isLost = open.pointee.watch.silence >= Outage.deleteWait
             open.pointee.forEach { if $0.line >= 0 { writes.append(($0, isLost)) } }
         }
-        let doubtful = outages.hasBackups ? doubtfulWrites() : []
-        if outages.hasBackups {
+        let doubtful = faults.hasBackups ? doubtfulWrites() : []
+        if faults.hasBackups {
             writes += chosenWrites().map {
                 ($0, now - $0.beganAt >= Outage.deleteWait)
             }
         }
-        outages.hasSlowReplies = !writes.isEmpty
-        for (request, isLost) in writes where request.failure == .error && outages.isEnabled {
+        faults.hasSlowReplies = !writes.isEmpty
+        for (request, isLost) in writes where request.failure == .error && faults.answersSoftly {
             let word: SlowReply.Word? =
                 switch request.verb {
                 case .set where !doubtful.contains(Slot(request)): .stored

@@ -35,7 +35,7 @@ extension Forwarder {
     mutating func reviewHold(of number: Int) {
         guard let link = links[number], let hold = link.pointee.hold else { return }
         guard now < hold.end, !link.pointee.isRetiring else { return endHold(of: number) }
-        outages.isHolding = true
+        faults.isHolding = true
         let openings = link.pointee.openings
         guard link.pointee.state.open?.pointee.inFlight == 0, hold.toldAtOpening != openings else {
             return

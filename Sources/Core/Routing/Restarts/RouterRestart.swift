@@ -72,7 +72,7 @@ public struct RouterRestart {
 
     /// Returns the time by which this node's restart, or another's, must be checked.
     func nextDeadline(_ forwarder: borrowing Forwarder) -> Instant {
-        isBusy || forwarder.outages.isHolding ? forwarder.now + Self.checkInterval : .distantFuture
+        isBusy || forwarder.faults.isHolding ? forwarder.now + Self.checkInterval : .distantFuture
     }
 
     /// Handles a signal on a link that another node has opened.

@@ -1,17 +1,14 @@
-// The forwarder's share of outage handling: it notices failures, and `LoopOutages` acts on them.
+// The forwarder notices silent links and a lost serve lease, and `LoopOutages` acts on them.
 internal import MemcacheProtocol
 internal import Placement
 internal import Primitives
 
 /// The state with which a forwarder decides between waiting and failing.
-struct OutageState {
+struct FaultState {
     /// True if the cluster gives soft answers.
-    private(set) var isEnabled = false
+    private(set) var answersSoftly = false
     /// True if the cluster backs up some keys.
     private(set) var hasBackups = false
-    /// True if the owners keep receipts of the writes of chosen keys.
-    private(set) var mayRepeatWrites = false
-    var repeats = RepeatedWrites()
     /// True if silent links must be noticed before their requests time out.
     private(set) var isWatchful = false
     /// The owed deletes that have ended since `LoopOutages` last looked.
@@ -47,10 +44,9 @@ struct OutageState {
 
     /// Records a new routing table.
     mutating func install(_ table: RoutingTable, isGuest: Bool = false) {
-        isEnabled = table.topology.ring.answersSoftly
+        answersSoftly = table.topology.ring.answersSoftly
         hasBackups = !table.topology.ring.backups.isEmpty
-        mayRepeatWrites = table.topology.hasBackupRoles
-        isWatchful = isEnabled || hasBackups || isGuest
+        isWatchful = answersSoftly || hasBackups || isGuest
     }
 
     /// Returns true for a second after the first command that found no routing table.
@@ -72,7 +68,7 @@ struct OutageState {
     ///
     /// A node that stays without a lease gives errors, so that its clients move to another node.
     mutating func admitsWrite(isNew: Bool, at now: Instant) -> Bool {
-        isEnabled && admitsWaiting(isNew: isNew, at: now)
+        answersSoftly && admitsWaiting(isNew: isNew, at: now)
     }
 
     /// Returns false if this node has had no lease for so long that no command waits any more.
@@ -101,7 +97,7 @@ struct OutageState {
         // A write for this node's own key first reaches a link with its second attempt.
         let request = retry.request
         let isNew = retry.request.attempts <= 2
-        guard isEnabled,
+        guard answersSoftly,
             let answer = retry.text.withUnsafeBytes({ SoftAnswer($0, request.failure, parser) }),
             admitsWrite(isNew: isNew, at: now),
             link?.pointee.outage.admitsWrite(isNew: isNew, at: now) != false
