@@ -26,14 +26,14 @@ extension ClusterRouter {
     ) {
         if command.failure.isOfChange { copies.near?.prepare(command, to: member, forwarder) }
         if reply.count > 0 {
-            forwarder.replies.append(&reply, to: connection, host)
+            responder.replies.append(&reply, to: connection, host)
         } else if command.failure == .end, !command.isChosen,
             forwarder.join(
-                text, command.hash, to: member, isToHolder: command.isToHolder, of: connection)
+                text, command.hash, to: member, isToHolder: command.isToHolder, of: connection, &responder)
         {
             return
         }
-        forwarder.submit(command, text, to: member, of: connection)
+        forwarder.submit(command, text, to: member, of: connection, &responder)
     }
 
     /// Adds a key of a multi-key read to the batch that will be sent to the key's owner.
@@ -42,11 +42,11 @@ extension ClusterRouter {
         isChosen: Bool,
         for member: Int, of connection: ConnectionNumber, behind reply: inout ReplyBuffer
     ) {
-        let isOrdered = replies.connections.find(connection)?.pointee.keys.isOrdered(hash) == true
+        let isOrdered = responder.replies.connections.find(connection)?.pointee.keys.isOrdered(hash) == true
         if line.mustSend(before: member, isAlone: isChosen || isOrdered, of: connection) {
             sendGathered(behind: &reply)
         }
-        guard let queue = replies.connections.find(connection) else { return }
+        guard let queue = responder.replies.connections.find(connection) else { return }
         line.add(key, hash, verb, exptime: exptime, for: member, queue, at: reply.count)
         isGathering = true
         line.isChosen = isChosen
@@ -56,7 +56,7 @@ extension ClusterRouter {
     /// Sends the batched keys to their owners; the hits are later merged in the order of the keys.
     public mutating func sendGathered(behind reply: inout ReplyBuffer) {
         isGathering = false
-        line.send(behind: &reply, &forwarder, host)
+        line.send(behind: &reply, &forwarder, &responder, host)
     }
 
     // MARK: Copies
@@ -82,7 +82,7 @@ extension ClusterRouter {
         _ command: borrowing Command, _ text: [UInt8], lostFrom start: Int?,
         of connection: ConnectionNumber, behind reply: inout ReplyBuffer
     ) -> Bool {
-        guard !replies.isPeer(connection), let key = forwarder.parser.key(of: text),
+        guard !responder.replies.isPeer(connection), let key = forwarder.parser.key(of: text),
             !outages.owes(KeyHash(of: key.span.bytes))
         else { return false }
         let losing = start.map { Array(reply.bytes.unsafeBytes[$0...]) }
@@ -120,9 +120,9 @@ extension ClusterRouter {
         _ reply: inout ReplyBuffer
     ) {
         holdBack(&reply, of: connection)
-        fills.reads.begin(read, of: connection, &forwarder)
-        if let losing { return fills.lose(connection, losing, read.hash, &forwarder) }
-        fills.ask(connection, at: now, &forwarder)
+        fills.reads.begin(read, of: connection, &responder)
+        if let losing { return fills.lose(connection, losing, read.hash, &responder) }
+        fills.ask(connection, at: now, &forwarder, &responder)
     }
 
     /// Stops waiting for another client's fill, because this client has stopped sending.
@@ -130,6 +130,6 @@ extension ClusterRouter {
     /// If `isAtOnce` is false, the read is answered after the next reply from the key's owner.
     public mutating func endWait(of connection: ConnectionNumber, isAtOnce: Bool = true) {
         fills.reads.askOnceMore(connection)
-        if isAtOnce { fills.reads.giveUp(connection, &forwarder) }
+        if isAtOnce { fills.reads.giveUp(connection, &responder) }
     }
 }

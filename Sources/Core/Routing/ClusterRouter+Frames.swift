@@ -35,7 +35,7 @@ extension ClusterRouter {
                 } else {
                     host.notify(.guest(.table(Array(payload))))
                 }
-            case .restart: try forwarder.receive(RestartSignal(payload), over: link)
+            case .restart: try forwarder.receive(RestartSignal(payload), over: link, &responder)
             case .handOff:
                 var effects: [LoopHandOffs.Effect] = []
                 guard
@@ -49,9 +49,9 @@ extension ClusterRouter {
                 }
             default:
                 let text = try copies.applyNote(frame, payload, over: link, forwarder)
-                if let request = try forwarder.receive(frame, text, over: link, at: heardAt) {
+                if let request = try forwarder.receive(frame, text, over: link, at: heardAt, &responder) {
                     fills.handleReply(
-                        PeerReply(text), to: request, frame.identifier, from: node, &forwarder)
+                        PeerReply(text), to: request, frame.identifier, from: node, &forwarder, &responder)
                 }
             }
             used = start + frame.payloadCount
@@ -92,12 +92,12 @@ extension ClusterRouter {
         _ frame: PeerFrame, _ payload: UnsafeRawBufferPointer, of node: NodeID,
         over connection: ConnectionNumber, answer output: inout ByteWriter
     ) throws(PeerFrameError) {
-        let pass = forwarder.guests.links[connection]?.pass
+        let pass = guests.links[connection]?.pass
         guard pass == nil || GuestPass.accepts(frame) else { throw .forbidden }
         if frame.kind == .table {
             return try sendTable(after: frame.epoch, over: connection, into: &output)
         }
-        if frame.kind == .restart { return try restart.receive(payload, connection, &forwarder) }
+        if frame.kind == .restart { return try restart.receive(payload, connection, &responder) }
         if frame.kind == .backup {
             return try backups.receive(
                 frame, payload.bytes, from: node, host, at: now.instant, answer: &output)
@@ -154,8 +154,7 @@ extension ClusterRouter {
 
     /// Checks the header of another node's request, and returns the reason to refuse it, if any.
     ///
-    /// The event loop calls ``Forwarder/mustWaitForTable(_:_:)`` first, and places the request's
-    /// keys next.
+    /// The event loop calls ``mustWaitForTable(_:_:)`` first, and places the request's keys next.
     public mutating func refusal(of frame: PeerFrame) -> ServeGate.Refusal? {
         guard let gate else { return .behind }
         if !precautions.isEmpty {
@@ -185,7 +184,7 @@ extension ClusterRouter {
         with pass: GuestPass? = nil
     ) throws(PeerFrameError) {
         var note = try NearNote(frame, payload)
-        if let pass { note = pass.screen(note) { forwarder.guests.hotKeys.contains($0) } }
+        if let pass { note = pass.screen(note) { guests.hotKeys.contains($0) } }
         backups.notedRepeat = note.repeated.map { (frame, $0) }
         // Even a node that has given up its backups must not run a write twice.
         if note.repeated != nil { precautions.insert(.repeatedWrite) }
@@ -200,7 +199,7 @@ extension ClusterRouter {
         // Read the clock again in case the loop has stalled. A write past its deadline could
         // overwrite newer writes, whereas a late read is harmless.
         let isOverdue = !isUnordered && host.now > deadline
-        assert(forwarder.waits.servedNeeds.isEmpty, "a request inherits another's needs")
+        assert(responder.waits.servedNeeds.isEmpty, "a request inherits another's needs")
         served = ServedRequest(
             identifier, deadline: deadline, isUnordered: isUnordered, isOverdue: isOverdue,
             epoch: forwarder.epoch, at: now.instant,
@@ -219,7 +218,7 @@ extension ClusterRouter {
 
     /// Returns the request being executed, if `connection` is a link from another node.
     func request(of connection: ConnectionNumber) -> ServedRequest? {
-        replies.isPeer(connection) ? served : nil
+        responder.replies.isPeer(connection) ? served : nil
     }
 
     /// Finishes the reply to another node's request.
@@ -235,8 +234,8 @@ extension ClusterRouter {
         let (isAnswered, pins) = request.finish(
             text, epoch: forwarder.epoch, at: now.instant, into: &reply)
         if !pins.isEmpty { host.unpin(pins) }
-        guard !forwarder.waits.servedNeeds.isEmpty else { return }
-        let needs = exchange(&forwarder.waits.servedNeeds, with: ReplyNeeds())
+        guard !responder.waits.servedNeeds.isEmpty else { return }
+        let needs = exchange(&responder.waits.servedNeeds, with: ReplyNeeds())
         guard isAnswered else { return }
         let frame = host.take(from: start, of: &reply)
         hold(
@@ -246,7 +245,7 @@ extension ClusterRouter {
 
     /// Discards the request being executed after its link closed; returns false if there is none.
     public mutating func abandonRequest() -> Bool {
-        forwarder.waits.servedNeeds = ReplyNeeds()
+        responder.waits.servedNeeds = ReplyNeeds()
         return served.take() != nil
     }
 
@@ -258,8 +257,10 @@ extension ClusterRouter {
         case .results(let results): for result in results { complete(result) }
         case .fillOver(let hash): fills.endings.note(hash)
         case .backups: backups.wake()
-        case .forGuest(let message, let link): forwarder.send(.coherence, message, toGuest: link)
-        case .ownHotKeys(let keys): forwarder.announce(hotKeys: keys)
+        case .forGuest(let message, let link):
+            responder.send(PeerFrame(.coherence, epoch: epoch), message, toGuest: link)
+        case .ownHotKeys(let keys):
+            guests.announce(hotKeys: keys, of: forwarder.id, epoch: epoch, &responder)
         case .doubt(let owner): forwarder.doubt(forwarder.openLink(to: owner))
         case .moves(let moves): receive(moves)
         case .values(let results):
@@ -268,7 +269,6 @@ extension ClusterRouter {
             receive(results)
         }
     }
-
 }
 
 // MARK: Sockets
@@ -286,7 +286,7 @@ extension ClusterRouter {
 
     /// Starts using a link whose handshake gave the peer's `clock` at `heardAt`.
     public mutating func linkOpened(_ link: Int, clock: Instant, heardAt: Instant) {
-        forwarder.opened(link, clock: clock, heardAt: heardAt)
+        forwarder.opened(link, clock: clock, heardAt: heardAt, &responder)
         if isLeaseLink(link) { copies.nextRenewal = forwarder.now }
     }
 
@@ -297,7 +297,7 @@ extension ClusterRouter {
     public func isAwaited(link: Int) -> Bool { forwarder.links[link]?.pointee.isAwaited ?? false }
 
     /// Fails all requests on a link that broke or could not be opened.
-    public mutating func linkClosed(_ link: Int) { forwarder.closed(link) }
+    public mutating func linkClosed(_ link: Int) { forwarder.closed(link, &responder) }
 
     /// The numbers of the links that an iteration must check; a check may append more.
     @inlinable
@@ -310,7 +310,7 @@ extension ClusterRouter {
 
     /// Checks an active link's timeouts; `isReceiving` is true if a reply is arriving.
     public mutating func checkLink(_ link: Int, isReceiving: Bool) {
-        forwarder.tick(link, isReceiving: isReceiving)
+        forwarder.tick(link, isReceiving: isReceiving, &responder)
     }
 
     /// Marks a member as suspect or clears the mark; `isHeard` is true if its link is active.
@@ -325,12 +325,12 @@ extension ClusterRouter {
 
     /// Sends a message to a node, or drops it if the link is closed or full.
     public mutating func sendMessage(_ body: CoherenceMessage.Body, to node: NodeID) {
-        forwarder.sendMessage(body, to: node)
+        forwarder.sendMessage(body, to: node, &responder.effects)
     }
 
     /// Sends an encoded message to a node, or drops it if the link is closed or full.
     public mutating func sendMessage(_ message: [UInt8], to node: NodeID) {
-        forwarder.sendMessage(message, to: node)
+        forwarder.sendMessage(message, to: node, &responder.effects)
     }
 
     /// Sends an encoded message to all members that this node is linked to.
@@ -339,10 +339,5 @@ extension ClusterRouter {
     // MARK: Backpressure
 
     /// Resumes the connections blocked on a link that has room again or has become unusable.
-    public mutating func resumeBlocked(on link: Int) { forwarder.resumeBlocked(on: link) }
-
-    /// Pauses a peer's connection and returns true if its request of `epoch` needs a newer table.
-    public mutating func mustWaitForTable(_ epoch: UInt64, _ connection: ConnectionNumber) -> Bool {
-        forwarder.mustWaitForTable(epoch, connection)
-    }
+    public mutating func resumeBlocked(on link: Int) { forwarder.resumeBlocked(on: link, &responder) }
 }

@@ -5,8 +5,8 @@
 //     commands ─────────▶ `place`, then `execute` here, or `route` and `dispatch`
 //     iteration ends ───▶ invalidations, fills, retries, hand-offs; then active links' timeouts
 //
-//     Forwarder         forwarded requests, retries and timeouts; contains `ReplyOrder`
-//     Waits             paused connections, parked commands and held replies (`WaitReason`)
+//     Forwarder         the links to other nodes: forwarded requests, retries and timeouts
+//     Responder         reply queues, effects, and everything that waits (`WaitReason`)
 //     FlushBarrier      the flushes that later commands must not overtake
 //     LoopOutages       soft answers and owed deletes, while a key has no owner
 //     GatheredLine      a multi-key retrieval whose keys have several owners
@@ -34,8 +34,9 @@ internal import Storage
 public struct ClusterRouter: ~Copyable {
     /// The requests to other nodes, and the links that carry them.
     @usableFromInline var forwarder: Forwarder
+    /// The reply queues, the waits and the effects.
+    @usableFromInline var responder = Responder()
     var line = GatheredLine()
-    @usableFromInline var routed = RoutedCommands()
     var copies: CopyKeeper
     @usableFromInline var loopCopies: LoopCopies
     var deferred: DeferredCommands
@@ -44,14 +45,13 @@ public struct ClusterRouter: ~Copyable {
     var backups = LoopBackups()
     var values = AwaitedValues()
     var outages: LoopOutages
+    var guests = GuestLinks()
     var restart = RouterRestart()
     @usableFromInline var barrier = FlushBarrier()
 
     let host: any RouterHost
     /// The node's read leases, or nil on a standalone node.
     @usableFromInline let leases: LeaseCells?
-    /// The node's boot ID.
-    private let bootID: UInt64
     /// The gate that decides where each key is served, or nil if the node is not in a cluster.
     ///
     /// It is held by pointer so that a key lookup does no reference counting on the routing table.
@@ -100,10 +100,9 @@ public struct ClusterRouter: ~Copyable {
     ) {
         self.host = host
         leases = host.leaseCells
-        self.bootID = bootID
         self.isClustered = isClustered
         isActive = isClustered
-        forwarder = Forwarder(of: id, parser: parser)
+        forwarder = Forwarder(of: id, bootID: bootID, parser: parser)
         if host.isGuest {
             forwarder.asGuest = GuestState()
             forwarder.links.hasLeaseLinks = host.loop == 0
@@ -124,49 +123,34 @@ public struct ClusterRouter: ~Copyable {
 
     // MARK: Effects
 
-    /// The reply queues of all connections.
-    @inlinable
-    var replies: ReplyOrder {
-        _read { yield forwarder.replies }
-        _modify { yield &forwarder.replies }
-    }
-
     /// True if the router has queued actions for the event loop to carry out.
     @inlinable
-    public var hasEffects: Bool { !forwarder.effects.isEmpty }
+    public var hasEffects: Bool { !responder.effects.isEmpty }
 
     /// Removes and returns the next effect; carrying it out may produce more.
-    public mutating func nextEffect() -> RouterEffect? {
-        guard forwarder.effectsDone < forwarder.effects.count else {
-            forwarder.effects.clear()
-            forwarder.effectsDone = 0
-            return nil
-        }
-        let effect = forwarder.effects[forwarder.effectsDone]
-        forwarder.effectsDone += 1
-        return effect
-    }
+    public mutating func nextEffect() -> RouterEffect? { responder.nextEffect() }
 
     /// Emits a `reply` effect for each connection whose reply queue has changed.
     ///
     /// Returns false if no queue has changed.
     @inlinable
     public mutating func flush() -> Bool {
-        guard !replies.dirty.isEmpty else { return false }
+        guard !responder.replies.dirty.isEmpty else { return false }
         flushDirty()
         return true
     }
 
     @usableFromInline
-    mutating func flushDirty() { forwarder.replies.flush(effects: &forwarder.effects) }
+    mutating func flushDirty() { responder.replies.flush(effects: &responder.effects) }
 
     // MARK: Connections
 
     /// Removes a reply queue, ends its fill leases, and returns the change in buffered bytes.
     mutating func disconnect(_ connection: ConnectionNumber) -> Int {
-        fills.disconnect(connection, &forwarder)
-        outages.disconnect(connection, &forwarder)
-        return forwarder.disconnect(connection)
+        fills.disconnect(connection, &forwarder, &responder)
+        outages.disconnect(connection, &forwarder, &responder)
+        if responder.replies.isPeer(connection) { guests.links[connection] = nil }
+        return responder.disconnect(connection)
     }
 
     // MARK: Turns
@@ -174,8 +158,9 @@ public struct ClusterRouter: ~Copyable {
     /// Sets the current time and rereads the serve lease.
     public mutating func readLease(at now: ClockReading) {
         self.now = now
-        routed.removeAll()
+        forwarder.routed.removeAll()
         forwarder.begin(at: now.instant)
+        responder.begin(at: now.instant)
         guard let gate, case let lease = host.lease else { return }
         gate.pointee.begin(lease, at: now.instant)
         forwarder.faults.noteLease(isHeld: now.instant < lease.end)
@@ -195,10 +180,10 @@ public struct ClusterRouter: ~Copyable {
         readLease(at: now)
         if !answers.isEmpty { handleAnswers() }
         if !barrier.released.isEmpty { barrier.released = [] }
-        if now.instant >= forwarder.waits.nextEnd { endOverdueWaits() }
-        forwarder.reads.beginTurn(
-            forwarder.links, forwarder.replies.connections, at: now.instant,
-            effects: &forwarder.effects)
+        if now.instant >= responder.waits.nextEnd { endOverdueWaits() }
+        responder.readWindow.beginTurn(
+            forwarder.links, responder.replies.connections, at: now.instant,
+            effects: &responder.effects)
     }
 
     /// Ends an event loop iteration; the caller then checks the active links and sends their
@@ -208,18 +193,18 @@ public struct ClusterRouter: ~Copyable {
     public mutating func finishTurn(hasRoom: Bool = true) {
         if deferred.isWaiting {
             for hash in deferred.step(at: now.instant) { runQueue(hash) }
-            deferred.tellHolders(&forwarder)
+            deferred.tellHolders(&forwarder, &responder)
         }
-        if fills.isBusy { fills.finishTurn(at: now, hasRoom: hasRoom, &forwarder) }
+        if fills.isBusy { fills.finishTurn(at: now, hasRoom: hasRoom, &forwarder, &responder) }
         if !values.isEmpty { finishFlashTurn(hasRoom: hasRoom) }
-        if restart.isBusy { restart.step(host, &forwarder) }
+        if restart.isBusy { restart.step(host, forwarder, guests, &responder) }
         guard gate != nil else { return }
         if !precautions.isEmpty { finishBackupTurn() }
-        copies.renewLeases(bootID: bootID, &forwarder)
-        if forwarder.waits.parked.reasons[.owner] { outages.resend(&forwarder) }
-        if outages.isBusy(forwarder) { outages.step(&forwarder) }
-        if forwarder.faults.hasSlowReplies { forwarder.continueSlowReplies() }
-        forwarder.reads.finishTurn(forwarder.links, forwarder.replies.connections, at: now.instant)
+        copies.renewLeases(&forwarder, &responder.effects)
+        if responder.waits.parked.reasons[.owner] { outages.resend(&forwarder, &responder) }
+        if outages.isBusy(responder) { outages.step(&forwarder, &responder) }
+        if forwarder.faults.hasSlowReplies { forwarder.continueSlowReplies(&responder) }
+        responder.readWindow.finishTurn(forwarder.links, responder.replies.connections, at: now.instant)
         if handOffs.isActive {
             for departure in handOffs.departures {
                 if let link = forwarder.openLink(to: departure.target) {
@@ -234,13 +219,13 @@ public struct ClusterRouter: ~Copyable {
     /// The time by which the event loop must run its next iteration, even if no event arrives.
     public var nextDeadline: Instant {
         let now = now.instant
-        var next = min(forwarder.waits.nextEnd, forwarder.links.nextReview)
+        var next = min(responder.waits.nextEnd, forwarder.links.nextReview)
         next = min(next, copies.renewalDue ?? .distantFuture)
-        next = min(next, forwarder.reads.nextDeadline(after: now))
+        next = min(next, responder.readWindow.nextDeadline(after: now))
         next = min(next, restart.nextDeadline(forwarder))
-        next = min(next, outages.nextDeadline(forwarder))
+        next = min(next, outages.nextDeadline(responder))
         // Wake up soon to retry, because a routing table change usually completes quickly.
-        if forwarder.waits.parked.reasons[.owner] { next = min(next, now + .milliseconds(3)) }
+        if responder.waits.parked.reasons[.owner] { next = min(next, now + .milliseconds(3)) }
         if forwarder.faults.isWatching { next = min(next, now + LinkWatch.checkInterval) }
         if fills.isBusy { next = min(next, fills.nextDeadline(after: now)) }
         if deferred.isWaiting { next = min(next, deferred.nextDeadline) }
@@ -291,8 +276,10 @@ public struct ClusterRouter: ~Copyable {
         if areCopied { host.notify(.flushedCopies) }
         guard next.table.epoch != forwarder.epoch else { return }
         backups.expected.install(next.table, isFirst: gate == nil, at: now.instant)
-        forwarder.install(next.table)
-        outages.returnWait.install(next.table.topology, id: forwarder.id, bootID: bootID)
+        forwarder.install(next.table, &responder)
+        responder.beginEpoch(next.table.epoch)
+        guests.announceTable(epoch: next.table.epoch, &responder)
+        outages.returnWait.install(next.table.topology, id: forwarder.id, bootID: forwarder.bootID)
         line.resize(to: next.table.topology.members.count + 1)
         isGathering = false
         let formerBound = ownBound
@@ -304,7 +291,7 @@ public struct ClusterRouter: ~Copyable {
         var effects: [LoopHandOffs.Effect] = []
         handOffs.install(own, in: host, host, at: host.now, effects: &effects)
         tell(effects)
-        backups.install(next.table, bootID: bootID, host)
+        backups.install(next.table, bootID: forwarder.bootID, host)
         reviewPrecautions()
         copies.refresh(forwarder)
     }
@@ -328,7 +315,7 @@ public struct ClusterRouter: ~Copyable {
         var effects: [LoopHandOffs.Effect] = []
         handOffs.finish(in: host, effects: &effects)
         tell(effects)
-        if forwarder.table?.topology.lists(forwarder.id, bootID: bootID) == true {
+        if forwarder.table?.topology.lists(forwarder.id, bootID: forwarder.bootID) == true {
             host.notify(.admitted)
         }
     }

@@ -39,7 +39,7 @@ extension ClusterRouter {
 
     /// Returns the next reply slot that a connection will use.
     package func nextReply(of connection: ConnectionNumber) -> Int {
-        replies.connections.find(connection).map { $0.pointee.nextNumber } ?? 0
+        responder.replies.connections.find(connection).map { $0.pointee.nextNumber } ?? 0
     }
 
     /// Checks all of the router's state, for tests and simulations.
@@ -48,14 +48,14 @@ extension ClusterRouter {
     ///
     /// - Throws: ``BrokenInvariant`` for the first violation.
     package func checkInvariants() throws(BrokenInvariant) {
-        try forwarder.checkInvariants()
-        try deferred.checkInvariants(forwarder)
+        try forwarder.checkInvariants(responder)
+        try deferred.checkInvariants(responder)
         try checkHeldReplies()
-        if let broken = forwarder.reads.brokenInvariant(forwarder.replies.connections) {
+        if let broken = responder.readWindow.brokenInvariant(responder.replies.connections) {
             throw BrokenInvariant(description: broken)
         }
-        let heldRequests = forwarder.waits.replies.requests()
-        for queue in replies.connections.queues {
+        let heldRequests = responder.waits.replies.requests()
+        for queue in responder.replies.connections.queues {
             let number = queue.pointee.number
             let read = fills.reads.read(of: queue.pointee.number)
             let held = heldRequests.filter { $0.connection == number }.map(\.slot)
@@ -76,7 +76,7 @@ extension ClusterRouter {
 
     /// Checks that each need of a held reply is watched by the part that will end it.
     private func checkHeldReplies() throws(BrokenInvariant) {
-        let waits = forwarder.waits
+        let waits = responder.waits
         let watched: [(WaitReason, [HeldReplyTable.Ticket])] = [
             (.flash, values.tickets), (.backup, backups.awaited.tickets),
             (.throttle, waits.throttled.tickets),
@@ -95,7 +95,7 @@ extension ClusterRouter {
 
 extension Forwarder {
     /// Checks that pending requests match the reply slots that wait for them.
-    func checkInvariants() throws(BrokenInvariant) {
+    func checkInvariants(_ responder: borrowing Responder) throws(BrokenInvariant) {
         if let broken = links.brokenInvariant(faults) {
             throw BrokenInvariant(description: broken)
         }
@@ -109,22 +109,22 @@ extension Forwarder {
                 open.pointee.forEach { claims.add($0) }
             }
         }
-        for command in waits.parked.all { claims.add(command.request) }
+        for command in responder.waits.parked.all { claims.add(command.request) }
         claims.sort()
-        for queue in replies.connections.queues {
+        for queue in responder.replies.connections.queues {
             let broken = queue.pointee.brokenInvariant ?? claims.objection(to: queue.pointee)
             if let broken {
                 throw BrokenInvariant(description: "\(queue.pointee.number): \(broken)")
             }
         }
-        try checkRetries()
-        try checkPauses()
-        try checkChosenKeys()
+        try checkRetries(responder)
+        try checkPauses(responder)
+        try checkChosenKeys(responder)
     }
 
     /// Checks the rules at the top of Forwarder+Backups.swift on the parked commands.
-    private func checkChosenKeys() throws(BrokenInvariant) {
-        for command in waits.parked.all {
+    private func checkChosenKeys(_ responder: borrowing Responder) throws(BrokenInvariant) {
+        for command in responder.waits.parked.all {
             let request = command.request
             if request.isToBackup, !request.isChosen || request.failure.isOfChange {
                 throw BrokenInvariant(description: "request \(request.slot) goes to a backup node")
@@ -141,16 +141,16 @@ extension Forwarder {
     }
 
     /// Checks that every pause has a reason that will end.
-    private func checkPauses() throws(BrokenInvariant) {
-        for queue in replies.connections.queues where !queue.pointee.pauses.isEmpty {
+    private func checkPauses(_ responder: borrowing Responder) throws(BrokenInvariant) {
+        for queue in responder.replies.connections.queues where !queue.pointee.pauses.isEmpty {
             let number = queue.pointee.number
             for reason in WaitReason.allCases
             where queue.pointee.pauses[reason] && !queue.pointee.willEnd(reason) {
-                let pause = waits.paused.first { $0.connection == number && $0.reason == reason }
+                let pause = responder.waits.paused.first { $0.connection == number && $0.reason == reason }
                 let willEnd = pause.map {
                     $0.end == .distantFuture
                         ? links[Int($0.subject)]?.pointee.hasBlocked == true
-                        : waits.nextEnd <= $0.end
+                        : responder.waits.nextEnd <= $0.end
                 }
                 guard willEnd != true else { continue }
                 throw BrokenInvariant(description: "\(number) is paused for \(reason) for ever")
@@ -160,9 +160,9 @@ extension Forwarder {
 
     /// Checks that each connection's retries are in command order and that the connection is
     /// paused.
-    private func checkRetries() throws(BrokenInvariant) {
+    private func checkRetries(_ responder: borrowing Responder) throws(BrokenInvariant) {
         var last: [ConnectionNumber: Int] = [:]
-        for retry in waits.parked[.owner] {
+        for retry in responder.waits.parked[.owner] {
             let request = retry.request
             if let before = last.updateValue(request.slot, forKey: request.connection),
                 before > request.slot
@@ -170,7 +170,7 @@ extension Forwarder {
                 throw BrokenInvariant(
                     description: "request \(request.slot) would be resent after \(before)")
             }
-            guard let queue = replies.connections.find(request.connection) else { continue }
+            guard let queue = responder.replies.connections.find(request.connection) else { continue }
             if !queue.pointee.pauses[.order] {
                 throw BrokenInvariant(
                     description: "commands after request \(request.slot) can overtake it")
@@ -266,10 +266,10 @@ extension DeferredCommands {
     /// Checks that the deferred commands match the reserved reply slots.
     ///
     /// - Throws: ``BrokenInvariant`` for the first violation.
-    func checkInvariants(_ forwarder: borrowing Forwarder) throws(BrokenInvariant) {
+    func checkInvariants(_ responder: borrowing Responder) throws(BrokenInvariant) {
         var waiting = 0
         for (ticket, reply) in replies.sorted(by: { $0.key < $1.key }) {
-            guard let queue = forwarder.replies.connections.find(reply.connection) else { continue }
+            guard let queue = responder.replies.connections.find(reply.connection) else { continue }
             waiting += 1
             guard
                 queue.pointee.deferred.contains(
@@ -281,7 +281,7 @@ extension DeferredCommands {
                         "command \(ticket) claims reply \(reply.slot), which is not reserved")
             }
         }
-        let noted = forwarder.replies.connections.queues.reduce(0) {
+        let noted = responder.replies.connections.queues.reduce(0) {
             $0 + $1.pointee.deferred.count
         }
         guard noted == waiting else {

@@ -9,7 +9,7 @@ import Testing
 extension Bench {
     /// Returns the handle of a connection that already has a reply queue.
     func handle(_ number: ConnectionNumber) -> RoutedConnection {
-        var connection = RoutedConnection(1, isPeer: router.replies.isPeer(number))
+        var connection = RoutedConnection(1, isPeer: router.responder.replies.isPeer(number))
         connection.queue = number
         return connection
     }

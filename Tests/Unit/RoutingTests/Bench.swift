@@ -94,6 +94,14 @@ final class Bench {
     /// The number of the link to a member; -1 if there is none.
     func link(_ member: Int) -> Int { router.forwarder.links.number(at: place(member)) ?? -1 }
 
+    /// Calls `body` with the router's forwarder and responder; it must not use ``router``.
+    func useForwarder<Result>(_ body: (inout Forwarder, inout Responder) -> Result) -> Result {
+        func call(_ router: inout ClusterRouter) -> Result {
+            body(&router.forwarder, &router.responder)
+        }
+        return call(&router)
+    }
+
     // MARK: Time and links
 
     func pass(milliseconds: Int64) {
@@ -112,8 +120,8 @@ final class Bench {
         router.finishTurn(hasRoom: hasRoom)
         carryOut()
         for link in router.activeLinks {
-            router.forwarder.tick(link, isReceiving: isReceiving)
-            router.forwarder.resumeBlocked(on: link)
+            router.checkLink(link, isReceiving: isReceiving)
+            router.resumeBlocked(on: link)
         }
         router.deactivateIdleLinks()
         settle()
@@ -139,12 +147,12 @@ final class Bench {
     }
 
     func open(link: Int) {
-        router.forwarder.opened(link, clock: now, heardAt: now)
+        useForwarder { $0.opened(link, clock: now, heardAt: now, &$1) }
         settle()
     }
 
     func close(_ member: Int) {
-        router.forwarder.closed(link(member))
+        router.linkClosed(link(member))
         settle()
     }
 
@@ -152,7 +160,7 @@ final class Bench {
 
     func connect(isPeer: Bool = false, takesPartialReplies: Bool = false) -> ConnectionNumber {
         clients += 1
-        guard takesPartialReplies else { return router.replies.connect(clients, isPeer: isPeer) }
+        guard takesPartialReplies else { return router.responder.replies.connect(clients, isPeer: isPeer) }
         var connection = RoutedConnection(clients, takesPartialReplies: true)
         return router.queue(of: &connection)
     }
@@ -164,8 +172,8 @@ final class Bench {
         var sent = peerCommand(text)
         sent.isToHolder = isToHolder
         let place = place(member)
-        Array(text.utf8).withUnsafeBytes {
-            router.forwarder.submit(sent, $0, to: place, of: connection)
+        Array(text.utf8).withUnsafeBytes { bytes in
+            useForwarder { $0.submit(sent, bytes, to: place, of: connection, &$1) }
         }
         settle()
     }
@@ -174,8 +182,8 @@ final class Bench {
     func join(_ key: String, of connection: ConnectionNumber, to member: Int) -> Bool {
         let place = place(member)
         defer { settle() }
-        return Array("get \(key)\r\n".utf8).withUnsafeBytes {
-            router.forwarder.join($0, hash(key), to: place, isToHolder: false, of: connection)
+        return Array("get \(key)\r\n".utf8).withUnsafeBytes { bytes in
+            useForwarder { $0.join(bytes, hash(key), to: place, isToHolder: false, of: connection, &$1) }
         }
     }
 
@@ -349,7 +357,7 @@ final class Bench {
             if let end = router.forwarder.links.end(of: link) { outputs[link] = (end.output, 0) }
         case .hangUp(let link):
             hungUp.append(link)
-            router.forwarder.closed(link)
+            router.linkClosed(link)
         case .disconnect(let link): gone.append(link)
         case .suspect: break
         }

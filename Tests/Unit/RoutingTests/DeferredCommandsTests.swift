@@ -92,7 +92,7 @@ import Testing
         ask(set("b"), of: node)
         bench.host.lease = ServeLease()
         try acknowledge()
-        let retries = bench.router.forwarder.waits.parked[.owner]
+        let retries = bench.router.responder.waits.parked[.owner]
         #expect(bench.take(client) == "" && retries.map(\.text) == [Array(set("a").utf8)])
         let frames = bench.frames(over: node)
         #expect(frames.map(\.header.kind) == [.notExecuted])
@@ -141,7 +141,7 @@ import Testing
         bench.router.handleMail(
             .results([stored, DeferredResult(ticket: first, command: Array(set("a").utf8))]))
         #expect(bench.take(client) == "SERVER_ERROR owner unreachable\r\nSTORED\r\n")
-        let retries = bench.router.forwarder.waits.parked[.owner]
+        let retries = bench.router.responder.waits.parked[.owner]
         #expect(retries.isEmpty)
     }
 
@@ -176,7 +176,7 @@ import Testing
             isPart: false)
         func fill(_ router: inout ClusterRouter) {
             for ticket in 0..<UInt64(WaitReason.copies.limit.count) {
-                router.deferred.expect(reply, ticket: ticket, &router.forwarder)
+                router.deferred.expect(reply, ticket: ticket, &router.responder)
             }
         }
         fill(&bench.router)

@@ -132,12 +132,12 @@ import Testing
         let client = bench.connect()
         bench.close(1)
         bench.forward("delete b noreply\r\n", of: client, to: 1)
-        #expect(bench.router.replies.cut == [client])
+        #expect(bench.router.responder.replies.cut == [client])
         // Otherwise the loop would send its own next reply straight to the socket.
-        let mustUseQueue = bench.router.replies.hasOutstanding(client)
+        let mustUseQueue = bench.router.responder.replies.hasOutstanding(client)
         #expect(mustUseQueue)
         _ = bench.router.disconnect(client)
-        #expect(bench.router.replies.cut == [])
+        #expect(bench.router.responder.replies.cut == [])
     }
 
     // MARK: Openings
@@ -200,22 +200,21 @@ import Testing
         while !bench.router.forwarder.links.isBusy(at: 1) {
             others.append(bench.connect())
             let text = Array("get a\r\n".utf8)
-            text.withUnsafeBytes {
-                bench.router.forwarder.submit(
-                    PeerCommand(.get, KeyHash(value: 1), .end), $0, to: 1,
-                    of: others[others.count - 1])
+            let read = PeerCommand(.get, KeyHash(value: 1), .end)
+            text.withUnsafeBytes { bytes in
+                bench.useForwarder { $0.submit(read, bytes, to: 1, of: others[others.count - 1], &$1) }
             }
         }
         #expect(others.count == OpenLink.inFlightLimit)
-        for _ in 0..<3 { bench.router.forwarder.block(client, on: 1) }
+        for _ in 0..<3 { bench.useForwarder { $0.block(client, on: 1, &$1) } }
         for number in 0..<OpenLink.inFlightLimit {
             let frame = PeerFrame(
                 .reply, payloadCount: 0, identifier: UInt64(number) + 1, epoch: 1,
                 deadline: bench.now)
-            _ = try? bench.router.forwarder.receive(
-                frame, UnsafeRawBufferPointer(start: nil, count: 0), over: 0, at: bench.now)
+            let empty = UnsafeRawBufferPointer(start: nil, count: 0)
+            _ = bench.useForwarder { try? $0.receive(frame, empty, over: 0, at: bench.now, &$1) }
             _ = bench.takeEffects()
-            bench.router.forwarder.resumeBlocked(on: 0)
+            bench.router.resumeBlocked(on: 0)
             let isCalm = number + 1 >= OpenLink.inFlightLimit / 2
             let isFirst = number + 1 == OpenLink.inFlightLimit / 2
             #expect(
@@ -225,16 +224,16 @@ import Testing
 
     @Test func aClientThatWaitsForALinkIsNotedOnce() {
         let client = bench.connect()
-        for _ in 0..<100 { bench.router.forwarder.block(client, on: 1) }
+        for _ in 0..<100 { bench.useForwarder { $0.block(client, on: 1, &$1) } }
         bench.settle()
-        bench.router.forwarder.resumeBlocked(on: bench.link(2))
-        let count = bench.router.forwarder.waits.paused.count
+        bench.router.resumeBlocked(on: bench.link(2))
+        let count = bench.router.responder.waits.paused.count
         #expect(count == 1 && bench.takeEffects() == [])
-        bench.router.forwarder.resumeBlocked(on: bench.link(1))
+        bench.router.resumeBlocked(on: bench.link(1))
         #expect(bench.takeEffects() == [.resume(client)])
-        bench.router.forwarder.block(client, on: 2)
+        bench.useForwarder { $0.block(client, on: 2, &$1) }
         _ = bench.router.disconnect(client)
-        let isGone = bench.router.forwarder.waits.paused.isEmpty
+        let isGone = bench.router.responder.waits.paused.isEmpty
         #expect(isGone)
     }
 

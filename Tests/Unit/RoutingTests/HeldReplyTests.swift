@@ -143,7 +143,7 @@ import Testing
         storeOnFlash(plain)
         submit("get \(plain)\r\n")
         #expect(bench.deliver(client) == "")
-        #expect(bench.router.forwarder.waits.replies.requests().map(\.isChosen) == [false])
+        #expect(bench.router.responder.waits.replies.requests().map(\.isChosen) == [false])
         finishReads(isLost: isLost)
         #expect(bench.deliver(client) == (isLost ? "" : hit(plain)) + "END\r\n")
     }
@@ -218,7 +218,7 @@ import Testing
         _ = bench.router.disconnect(client)
         bench.turn()
         #expect(
-            flash.finishReads().isEmpty && bench.router.forwarder.waits.replies.requests().isEmpty)
+            flash.finishReads().isEmpty && bench.router.responder.waits.replies.requests().isEmpty)
     }
 
     // MARK: Several needs

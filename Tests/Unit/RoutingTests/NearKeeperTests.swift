@@ -338,5 +338,5 @@ extension ClusterRouter {
     /// Takes only the step of a dispatch that reads shared memory.
     fileprivate mutating func answer(
         _ read: NearRead, of connection: ConnectionNumber?, into reply: inout ReplyBuffer
-    ) -> CommandResult? { copies.answer(read, of: connection, forwarder, into: &reply) }
+    ) -> CommandResult? { copies.answer(read, of: connection, forwarder, responder, into: &reply) }
 }

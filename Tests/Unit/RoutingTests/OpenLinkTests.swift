@@ -122,7 +122,7 @@ import Testing
         let bench = try Bench()
         let client = bench.connect()
         bench.forward("get a\r\n", of: client, to: 1)
-        Array("x".utf8).withUnsafeBytes { bench.router.replies.append($0, to: client) }
+        Array("x".utf8).withUnsafeBytes { bench.router.responder.replies.append($0, to: client) }
         #expect(!bench.join("b", of: client, to: 1), "a reply of this node")
         bench.forward("get b\r\n", of: client, to: 1)
         bench.forward("get c\r\n", of: client, to: 2)

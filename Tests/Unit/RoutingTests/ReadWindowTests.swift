@@ -65,7 +65,7 @@ import Testing
     @Test(arguments: [(0, 2_048), (100, 2_048), (4_096, 256), (65_536, 16), (50_000_000, 4)])
     func theNumberOfReadsFollowsTheSizeOfReplies(bytes: Int, reads: Int) {
         #expect(room() == firstReads)
-        bench.router.forwarder.reads.recordReplies(bytes * 100, count: 100)
+        bench.router.responder.readWindow.recordReplies(bytes * 100, count: 100)
         #expect(room() == reads)
     }
 
@@ -80,7 +80,7 @@ import Testing
         #expect(read(client))
         let megabyte = [UInt8](repeating: 0, count: 1 << 20)
         for expected in [32, 16, 8, 4, 4] {
-            megabyte.withUnsafeBytes { bench.router.replies.append($0, to: client) }
+            megabyte.withUnsafeBytes { bench.router.responder.replies.append($0, to: client) }
             #expect(room() == expected - 1)
         }
         _ = bench.router.disconnect(client)
@@ -147,7 +147,7 @@ import Testing
         let clients = (0..<2 * ReadWindow.callLimit).map { _ in bench.connect() }
         for client in clients { #expect(!read(client)) }
         _ = bench.router.disconnect(clients[0])
-        bench.router.forwarder.reads.recordReplies(0, count: 100)
+        bench.router.responder.readWindow.recordReplies(0, count: 100)
         #expect(beginTurn() == Array(clients[1...ReadWindow.callLimit]))
     }
 
@@ -172,14 +172,14 @@ import Testing
 
     @Test func buffersShrinkAfterABurst() throws {
         let client = bench.connect()
-        let found = bench.router.replies.connections.find(client)
+        let found = bench.router.responder.replies.connections.find(client)
         let queue = try #require(found)
         for (bytes, isKept) in [(100_000, false), (10_000, true)] {
             #expect(read(client))
             answer(bench.requests(1), bytes: bytes)
             #expect((queue.pointee.capacity >= bytes) == isKept)
         }
-        bench.router.replies.releaseIdleBuffers()
+        bench.router.responder.replies.releaseIdleBuffers()
         #expect(queue.pointee.capacity == 0)
 
         let output = bench.outputs[bench.link(1)].buffer

@@ -48,7 +48,7 @@ import Testing
         bench.router.mark(Bench.member(1).id, isSuspect: true, isHeard: false)
         bench.forward(increment, of: client, to: 1)
         bench.forward("get \(key)\r\n", of: client, to: 1)
-        bench.router.forwarder.block(client, on: bench.place(1))
+        bench.useForwarder { $0.block(client, on: bench.place(1), &$1) }
         pass(1_900)
         bench.open(1)
         pass(10)
@@ -81,7 +81,7 @@ import Testing
             Array("get \(key)\r\n".utf8).withUnsafeBytes { text in
                 let (command, place) = (bench.peerCommand("get \(key)\r\n"), bench.place(1))
                 for _ in 0..<512 {
-                    bench.router.forwarder.submit(command, text, to: place, of: other)
+                    bench.useForwarder { $0.submit(command, text, to: place, of: other, &$1) }
                 }
             }
         }

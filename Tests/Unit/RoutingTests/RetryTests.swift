@@ -146,14 +146,15 @@ import Testing
     }
 
     @Test func aNodeWithoutATableKeepsNothingForLater() {
-        var forwarder = Forwarder(of: NodeID(1))
-        let client = forwarder.replies.connect(1)
+        var forwarder = Forwarder(of: NodeID(1), bootID: 1)
+        var responder = Responder()
+        let client = responder.replies.connect(1)
         let command = PeerCommand(.set, KeyHash(value: 1), .error)
         Array("set a 0 0 1\r\n1\r\n".utf8).withUnsafeBytes {
-            forwarder.submit(command, $0, to: 0, of: client)
+            forwarder.submit(command, $0, to: 0, of: client, &responder)
         }
         let (retries, progress) = (
-            forwarder.waits.parked[.owner], forwarder.replies.progress(of: client)
+            responder.waits.parked[.owner], responder.replies.progress(of: client)
         )
         #expect(retries.isEmpty && progress.hasReplies, "it has failed at once")
     }
@@ -178,7 +179,7 @@ import Testing
         let bench = try Bench()
         let node = bench.connect()
         func mustWait(_ epoch: UInt64) -> Bool {
-            bench.router.forwarder.mustWaitForTable(epoch, node)
+            bench.router.mustWaitForTable(epoch, node)
         }
         #expect(!mustWait(1) && mustWait(2))
         bench.turn()

@@ -109,7 +109,7 @@ import Testing
         bench.pass(milliseconds: 2_000)
         bench.close(1)
         bench.close(2)
-        let isIdle = bench.router.replies.progress(of: client).isIdle
+        let isIdle = bench.router.responder.replies.progress(of: client).isIdle
         #expect(isIdle, "every command has its answer")
     }
 }

@@ -33,11 +33,11 @@ import Testing
         return connection
     }
 
-    /// Calls `body` with the router's reads and its forwarder.
-    private func use<Result>(_ body: (inout WaitingReads, inout Forwarder) -> Result) -> Result {
+    /// Calls `body` with the router's reads and its responder.
+    private func use<Result>(_ body: (inout WaitingReads, inout Responder) -> Result) -> Result {
         var reads = reads
         defer { bench.router.fills.reads = reads }
-        return body(&reads, &bench.router.forwarder)
+        return body(&reads, &bench.router.responder)
     }
 
     private func time(_ milliseconds: Int64) -> Instant {

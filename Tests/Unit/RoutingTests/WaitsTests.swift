@@ -12,7 +12,7 @@ import Testing
     init() throws {
         bench = try Bench()
         client = bench.connect()
-        for _ in 0..<8 { _ = bench.router.replies.connections.find(client)?.pointee.expect() }
+        for _ in 0..<8 { _ = bench.router.responder.replies.connections.find(client)?.pointee.expect() }
     }
 
     private func command(
@@ -25,20 +25,20 @@ import Testing
         return ParkedCommand(request, [UInt8](repeating: 65, count: bytes), for: reason)
     }
 
-    private func park(_ command: ParkedCommand) -> Bool { bench.router.forwarder.park(command) }
+    private func park(_ command: ParkedCommand) -> Bool { bench.router.responder.park(command) }
 
     private func due(after milliseconds: Int64 = 0) -> [Int] {
         bench.router.forwarder.begin(at: bench.now.advanced(by: .milliseconds(milliseconds)))
-        return bench.router.forwarder.takeDueRetries().map(\.request.slot)
+        return bench.useForwarder { $0.takeDueRetries(&$1) }.map(\.request.slot)
     }
 
     @Test func aConnectionRunsOnlyWhenAllItsReasonsHaveEnded() {
-        bench.router.forwarder.pause(client, for: .flush, on: 1)
-        bench.router.forwarder.pause(client, for: .table, on: 7)
-        bench.router.forwarder.unpause(.flush) { $0 == 1 }
-        bench.router.forwarder.unpause(.table) { $0 == 6 }
+        bench.router.responder.pause(client, for: .flush, on: 1)
+        bench.router.responder.pause(client, for: .table, on: 7)
+        bench.router.responder.unpause(.flush) { $0 == 1 }
+        bench.router.responder.unpause(.table) { $0 == 6 }
         #expect(bench.takeEffects() == [.pause(client)])
-        bench.router.forwarder.unpause(.table) { $0 == 7 }
+        bench.router.responder.unpause(.table) { $0 == 7 }
         #expect(bench.takeEffects() == [.resume(client)])
     }
 

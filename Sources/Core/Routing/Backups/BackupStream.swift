@@ -48,7 +48,7 @@ struct BackupStream {
 
     /// True if the shards may have something to send or to free.
     var isDue = false
-    /// The longest time until ``send(_:_:_:)`` must be called; nil if only an event can cause work.
+    /// The longest time until ``send(_:_:_:_:)`` must be called; nil if only an event causes work.
     private(set) var pause: Interval?
     var budget = HandOffBudget()
     private var peers: [Peer] = []
@@ -66,9 +66,10 @@ struct BackupStream {
     }
 
     /// Sends all changes and a slice of the scan, and returns the loops whose replies may be due.
-    mutating func send(_ plan: BackupPlan, _ host: any RouterHost, _ forwarder: inout Forwarder)
-        -> UInt64
-    {
+    mutating func send(
+        _ plan: BackupPlan, _ host: any RouterHost, _ forwarder: inout Forwarder,
+        _ effects: inout [RouterEffect]
+    ) -> UInt64 {
         let now = forwarder.now
         let lease = host.lease
         for index in peers.indices {
@@ -113,14 +114,14 @@ struct BackupStream {
             }
         for index in peers.indices
         where peers[index].isOverdue(counts: !isChanging && now < lease.end, at: now) {
-            giveUp(peers[index], plan, host, &forwarder)
+            giveUp(peers[index], plan, host, &effects)
         }
         return loops
     }
 
     /// Asks for a table in which no reply waits for a silent node.
     private func giveUp(
-        _ peer: Peer, _ plan: BackupPlan, _ host: any RouterHost, _ forwarder: inout Forwarder
+        _ peer: Peer, _ plan: BackupPlan, _ host: any RouterHost, _ effects: inout [RouterEffect]
     ) {
         guard let backup = plan.outgoing else { return }
         host.notify(.backup(BackupReport(id: backup.id, .stuck, node: peer.node)))
@@ -128,7 +129,7 @@ struct BackupStream {
         where handOff.owner == backup.owner && handOff.target == peer.node {
             host.notify(.handOff(.report(HandOffReport(id: handOff.id, news: .failed))))
         }
-        if let link = peer.link { forwarder.effects.append(.hangUp(link: link.pointee.number)) }
+        if let link = peer.link { effects.append(.hangUp(link: link.pointee.number)) }
     }
 
     /// Sends a shard's messages to one peer, and returns true if its scan could continue.

@@ -32,7 +32,7 @@ extension ClusterRouter {
     /// Sends changes to the backup node, and reports those that it has confirmed or never will.
     @inline(never)
     mutating func finishBackupTurn() {
-        backups.send(host, &forwarder)
+        backups.send(host, &forwarder, &responder.effects)
         for (ticket, isConfirmed) in backups.awaited.takeDue(host, at: now.instant) {
             end(.backup, of: ticket, isMet: isConfirmed)
         }

@@ -36,7 +36,7 @@ extension ClusterRouter {
         backups.expected.end = end
         guard now.instant < end else { return false }
         let number = queue(of: &connection)
-        forwarder.pause(number, for: .arcs, on: 0)
+        responder.pause(number, for: .arcs, on: 0)
         return true
     }
 }

@@ -55,12 +55,12 @@ extension Forwarder {
     ///
     /// It must fail if its client has written the key since, because it could see that write.
     mutating func repeatRead(
-        _ read: PendingRequest, _ text: [UInt8], epoch: UInt64 = 0, failedOn link: Int?
+        _ read: PendingRequest, _ text: [UInt8], epoch: UInt64 = 0, failedOn link: Int?, _ responder: inout Responder
     ) -> Bool {
         assert(!read.failure.isOfChange, "a write that may have run is repeated")
-        return replies.connections.find(read.connection)?.pointee.keys.isWritten(
+        return responder.replies.connections.find(read.connection)?.pointee.keys.isWritten(
             read.hash, after: read.slot) == false
-            && keepForRetry(read, text, epoch: epoch, failedOn: link)
+            && keepForRetry(read, text, epoch: epoch, failedOn: link, &responder)
     }
 
     /// Repeats a read that has missed at the backup node, or returns false if that miss counts.
@@ -69,27 +69,27 @@ extension Forwarder {
     /// So an owner that is responding gets 400 ms to serve.
     @inline(never)
     mutating func repeatMiss(
-        _ read: PendingRequest, _ frame: PeerFrame, _ payload: UnsafeRawBufferPointer, _ link: Int
+        _ read: PendingRequest, _ frame: PeerFrame, _ payload: UnsafeRawBufferPointer, _ link: Int, _ responder: inout Responder
     ) -> Bool {
         guard frame.kind == .reply,
             payload.isEmpty || payload.starts(with: "EN".utf8),
             now < read.beganAt + Outage.writeWait,
             let line = links[link]?.pointee.lines[read.line], let key = parser.key(of: line),
-            let owner = findLink(toOwnerOf: key.span.bytes).flatMap({ links[$0] }),
-            owner.pointee.takesRequests, repeatRead(read, line, failedOn: nil)
+            let owner = findLink(toOwnerOf: key.span.bytes, &responder.effects).flatMap({ links[$0] }),
+            owner.pointee.takesRequests, repeatRead(read, line, failedOn: nil, &responder)
         else { return false }
         links[link]?.pointee.lines.release(read.line)
         return true
     }
 
     /// Handles a request on a chosen key that was sent and will get no reply.
-    mutating func lose(chosen request: PendingRequest, on link: UnsafeMutablePointer<Link>) {
-        guard request.line >= 0 else { return fail(request, isKnown: false) }
+    mutating func lose(chosen request: PendingRequest, on link: UnsafeMutablePointer<Link>, _ responder: inout Responder) {
+        guard request.line >= 0 else { return responder.fail(request, isKnown: false) }
         let (text, sending) = link.pointee.lines.take(request.line)
         let isRepeated =
             request.failure.isOfChange
-            ? repeatWrite(request, text, sending, failedOn: link.pointee.number)
-            : repeatRead(request, text, failedOn: link.pointee.number)
-        if !isRepeated { fail(request, isKnown: false) }
+            ? repeatWrite(request, text, sending, failedOn: link.pointee.number, &responder)
+            : repeatRead(request, text, failedOn: link.pointee.number, &responder)
+        if !isRepeated { responder.fail(request, isKnown: false) }
     }
 }

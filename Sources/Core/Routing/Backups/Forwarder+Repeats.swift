@@ -71,15 +71,15 @@ extension Forwarder {
 
     /// Parks a write that may have been executed, or returns false if it must fail.
     mutating func repeatWrite(
-        _ request: PendingRequest, _ text: [UInt8], _ sending: SentLines.Sending, failedOn link: Int
+        _ request: PendingRequest, _ text: [UInt8], _ sending: SentLines.Sending, failedOn link: Int, _ responder: inout Responder
     ) -> Bool {
         guard let (write, end) = sending.attempt,
-            replies.connections.find(request.connection)?.pointee.keys.isWrittenAgain(
+            responder.replies.connections.find(request.connection)?.pointee.keys.isWrittenAgain(
                 request.hash, after: request.slot) == false,
             repeats.add(write, for: request)
         else { return false }
         var request = request
         request.fallback = .repetition
-        return keepForRetry(request, text, epoch: 0, failedOn: link, notBefore: end)
+        return keepForRetry(request, text, epoch: 0, failedOn: link, notBefore: end, &responder)
     }
 }

@@ -82,11 +82,11 @@ struct LoopBackups {
     }
 
     /// Sends this loop's changes, and wakes the other loops that have work.
-    mutating func send(_ host: any RouterHost, _ forwarder: inout Forwarder) {
+    mutating func send(_ host: any RouterHost, _ forwarder: inout Forwarder, _ effects: inout [RouterEffect]) {
         guard let plan else { return }
         let own = UInt64(1) << UInt64(host.loop)
         if stream.isDue || stream.pause != nil || loopsToWake & own != 0 {
-            loopsToWake |= stream.send(plan, host, &forwarder)
+            loopsToWake |= stream.send(plan, host, &forwarder, &effects)
             if loopsToWake & own != 0 { awaited.isDue = true }
         }
         var others = loopsToWake & ~own

@@ -65,14 +65,14 @@ extension ClusterRouter {
         if let grant = grant.take() {
             let number = queue(of: &connection)
             let request = request(of: number)?.identifier
-            fills.bind(grant, to: number, request: request, in: &shard, forwarder)
+            fills.bind(grant, to: number, request: request, in: &shard, responder)
         }
         if let bytes = needs.throttledBytes.take() {
             slowDown(queue(of: &connection), bytes: bytes)
         }
         guard !needs.isEmpty else { return nil }
         guard connection.isPeer else { return needs }
-        forwarder.waits.servedNeeds.add(needs)
+        responder.waits.servedNeeds.add(needs)
         return nil
     }
 

@@ -43,7 +43,7 @@ extension ClusterRouter {
         region: (any MirroredRegion)? = nil, fillMilliseconds: UInt32? = nil,
         reply: inout ReplyBuffer
     ) -> Dispatch {
-        routed.removeAll()
+        forwarder.routed.removeAll()
         if case .copy(let held) = route, mayReadCopy(command.hash, of: connection.queue) {
             if let leases, case let now = now,
                 shards.use(
@@ -63,7 +63,7 @@ extension ClusterRouter {
 
     @usableFromInline
     mutating func fetchCopy(for read: KeyedCommand, _ held: HeldKey) {
-        copies.fetch(read.key, read.hash, held, &forwarder)
+        copies.fetch(read.key, read.hash, held, &forwarder, &responder.effects)
     }
 
     /// Serves a command that no shard of this node has answered.
@@ -80,7 +80,7 @@ extension ClusterRouter {
         case .copy(let held):
             // A peer's request must not be forwarded again, so the peer has to ask the owner.
             guard !connection.isPeer else { return refuse(command, .moved, &connection, &reply) }
-            forwarder.reads.addRead()
+            responder.readWindow.addRead()
             member = Int(held.owner)
             isToHolder = false
         }
@@ -88,7 +88,7 @@ extension ClusterRouter {
             let read = NearRead(
                 command: command, region: region, member: member, isToHolder: isToHolder,
                 waitsAfterMiss: fillMilliseconds != nil)
-            let result = copies.answer(read, of: connection.queue, forwarder, into: &reply)
+            let result = copies.answer(read, of: connection.queue, forwarder, responder, into: &reply)
             if let result { return .answered(result, isFromRegion: true) }
         }
         let queue = queue(of: &connection)

@@ -93,7 +93,7 @@ extension ClusterRouter {
             return false
         }
         let number = queue(of: &connection)
-        forwarder.pause(number, for: .flush, on: barrier.latest.number)
+        responder.pause(number, for: .flush, on: barrier.latest.number)
         return true
     }
 
@@ -305,7 +305,7 @@ extension ClusterRouter {
     @usableFromInline
     func isBehindDeferred(_ hash: KeyHash, _ connection: RoutedConnection) -> Bool {
         guard let number = connection.queue, request(of: number)?.isUnordered != true,
-            let queue = replies.connections.find(number)
+            let queue = responder.replies.connections.find(number)
         else { return false }
         return queue.pointee.deferred.contains { $0.hash == hash }
     }
@@ -351,7 +351,7 @@ extension ClusterRouter {
         if request == nil { holdBack(&reply, of: connection) } else { served?.isDeferred = true }
         let place = DeferredReply(
             connection: connection, command: command, request: request, isPart: isPart)
-        deferred.expect(place, ticket: ticket, &forwarder)
+        deferred.expect(place, ticket: ticket, &responder)
         precautions.insert(.deferredCommands)
         return true
     }

@@ -50,7 +50,7 @@ extension ClusterRouter {
         guard mayReadCopy(command.hash, of: connection.queue),
             let result = readHot(command, from: source, at: Moment(now, notBefore: .lowest), &reply)
         else { return nil }
-        routed.removeAll()
+        forwarder.routed.removeAll()
         if source != .held { copies.countNearHit() }
         return result
     }

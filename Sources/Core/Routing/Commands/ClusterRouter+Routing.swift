@@ -61,10 +61,10 @@ extension ClusterRouter {
             guard !connection.isPeer else { return route }
             // Looking for the copy takes a lock, so do that only if a miss could not be forwarded.
             let owner = Int(held.owner)
-            let heldBytes = replies.connections.heldBytes
+            let heldBytes = responder.replies.connections.heldBytes
             let mayMiss =
-                isCalm(owner) && forwarder.reads.isFree(beside: routed.copyReads, heldBytes)
-            routed.copyReads &+= 1
+                isCalm(owner) && responder.readWindow.isFree(beside: forwarder.routed.copyReads, heldBytes)
+            forwarder.routed.copyReads &+= 1
             return mayMiss || hasCopy(key, hash, of: connection.queue)
                 || admit(to: owner, isRead: true, &connection) ? route : nil
         }
@@ -79,7 +79,7 @@ extension ClusterRouter {
             return false
         }
         let number = queue(of: &connection)
-        forwarder.pause(number, for: .arcs, on: 0)
+        responder.pause(number, for: .arcs, on: 0)
         return true
     }
 
@@ -93,7 +93,7 @@ extension ClusterRouter {
                 key.bytes, hash, ServeGate.verdict(gate, key.bytes, hash), at: now.instant)
         else { return false }
         let number = queue(of: &connection)
-        forwarder.pause(number, for: .arcs, on: 0)
+        responder.pause(number, for: .arcs, on: 0)
         return true
     }
 
@@ -106,14 +106,14 @@ extension ClusterRouter {
         guard let gate else { return .refused(place.refusal) }
         if place.isElsewhere, command.pointee.isAnsweredByCopy,
             let held = copies.heldKey(key, hash, place, gate),
-            routed.isCalm(Int(held.owner)) || !forwarder.links.isHeld(at: Int(held.owner))
+            forwarder.routed.isCalm(Int(held.owner)) || !forwarder.links.isHeld(at: Int(held.owner))
         {
             return .copy(held)
         }
         if case .other(let owner) = place {
             // A holder's copy may be one that this address hides, which only the owner checks.
             guard isAlone, !copies.roles.isEmpty, ownBound == 0, command.pointee.isCopyRead,
-                connection.map({ replies.mayAskHolder(hash, of: $0) }) != false
+                connection.map({ responder.replies.mayAskHolder(hash, of: $0) }) != false
             else { return .member(owner, isToHolder: false) }
             let reader = copies.reader(of: key, hash, ownedBy: owner, gate, forwarder)
             return .member(reader, isToHolder: reader != owner)
@@ -128,7 +128,7 @@ extension ClusterRouter {
         _ gate: UnsafeMutablePointer<ServeGate>,
         of connection: ConnectionNumber?
     ) -> KeyRoute {
-        guard !replies.isPeer(connection) else { return .refused(place.refusal) }
+        guard !responder.replies.isPeer(connection) else { return .refused(place.refusal) }
         // A node that is not a member, but owes a delete, stands for itself after the last member.
         let own = gate.pointee.table.ownIndex ?? gate.pointee.table.topology.members.count
         let isChange = ForwardFailure(command.pointee).isOfChange
@@ -150,7 +150,7 @@ extension ClusterRouter {
     {
         guard isCalm(member) else {
             let number = queue(of: &connection)
-            forwarder.block(number, on: member)
+            forwarder.block(number, on: member, &responder)
             return false
         }
         return !isRead || admitsRead(of: queue(of: &connection))
@@ -159,9 +159,9 @@ extension ClusterRouter {
     /// Returns true unless the link to a member is so backlogged that new requests must wait.
     @inline(__always)
     private mutating func isCalm(_ member: Int) -> Bool {
-        if routed.isCalm(member) { return true }
+        if forwarder.routed.isCalm(member) { return true }
         if forwarder.links.isBusy(at: member) { return false }
-        if member < 64 { routed.calmMembers |= 1 &<< UInt64(member) }
+        if member < 64 { forwarder.routed.calmMembers |= 1 &<< UInt64(member) }
         return true
     }
 
@@ -176,6 +176,6 @@ extension ClusterRouter {
     /// Returns true if a read from a copy would not overtake an earlier command of its connection.
     @inlinable @inline(__always)
     func mayReadCopy(_ hash: KeyHash, of connection: ConnectionNumber?) -> Bool {
-        connection.map { !replies.mustFollow(hash, of: $0) } ?? true
+        connection.map { !responder.replies.mustFollow(hash, of: $0) } ?? true
     }
 }

@@ -85,10 +85,10 @@ struct CopyKeeper: ~Copyable {
     /// Answers a near node's read from shared memory, unless it would overtake an earlier command.
     mutating func answer(
         _ read: NearRead, of connection: ConnectionNumber?, _ forwarder: borrowing Forwarder,
-        into reply: inout ReplyBuffer
+        _ responder: borrowing Responder, into reply: inout ReplyBuffer
     ) -> CommandResult? {
         let hash = read.command.hash
-        if let connection, forwarder.replies.mustFollow(hash, of: connection) { return nil }
+        if let connection, responder.replies.mustFollow(hash, of: connection) { return nil }
         let isHot = roles.holds(hot: hash)
         return near?.answer(read, isHot: isHot, forwarder, into: &reply)
     }
@@ -144,7 +144,7 @@ struct CopyKeeper: ~Copyable {
     /// No new request is sent if the copy was requested recently.
     func fetch(
         _ key: UnsafeRawBufferPointer, _ hash: KeyHash, _ held: HeldKey,
-        _ forwarder: inout Forwarder
+        _ forwarder: inout Forwarder, _ effects: inout [RouterEffect]
     ) {
         let now = forwarder.now
         let isOfArc = roles.isOfArc(hash)
@@ -158,7 +158,7 @@ struct CopyKeeper: ~Copyable {
             $0.beginFetch(
                 key.bytes, hash, lease: held.lease, session: session, isOfArc: isOfArc, at: now)
         }
-        if let question { forwarder.sendMessage(.fetch(question), to: owner) }
+        if let question { forwarder.sendMessage(.fetch(question), to: owner, &effects) }
     }
 
     /// Stores a copy that the key's owner sent in reply to a fetch, unless this address hides it.
@@ -214,14 +214,15 @@ struct CopyKeeper: ~Copyable {
 
     /// Sends renewal requests for the leases that are due.
     @inline(__always)
-    mutating func renewLeases(bootID: UInt64, _ forwarder: inout Forwarder) {
+    mutating func renewLeases(_ forwarder: inout Forwarder, _ effects: inout [RouterEffect]) {
         guard let due = renewalDue, forwarder.now >= due else { return }
-        sendRenewals(bootID: bootID, &forwarder)
+        sendRenewals(&forwarder, &effects)
     }
 
     @inline(never)
-    private mutating func sendRenewals(bootID: UInt64, _ forwarder: inout Forwarder) {
+    private mutating func sendRenewals(_ forwarder: inout Forwarder, _ effects: inout [RouterEffect]) {
         let now = forwarder.now
+        let bootID = forwarder.bootID
         nextRenewal = now + Interval(nanoseconds: ReadSessions.renewalInterval)
         if isGuest, let end = idleRenewals.postponement(after: host.clientRequests, at: now) {
             nextRenewal = min(nextRenewal, end)
@@ -251,6 +252,6 @@ struct CopyKeeper: ~Copyable {
             forwarder.sendMessage(.renewal(renewal), toLender: member.id)
             if isGuest { forwarder.awaitLease(from: member.id, host) }
         }
-        near?.tend(&forwarder)
+        near?.tend(&forwarder, &effects)
     }
 }

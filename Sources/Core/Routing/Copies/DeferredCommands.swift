@@ -156,10 +156,10 @@ struct DeferredCommands: ~Copyable {
 
     /// Records where a deferred command's reply goes: the next slot of a client's connection, or
     /// the reply to another node's request.
-    mutating func expect(_ reply: DeferredReply, ticket: UInt64, _ forwarder: inout Forwarder) {
-        guard let queue = forwarder.replies.connections.find(reply.connection) else { return }
+    mutating func expect(_ reply: DeferredReply, ticket: UInt64, _ responder: inout Responder) {
+        guard let queue = responder.replies.connections.find(reply.connection) else { return }
         var reply = reply
-        if reply.request == nil { reply.slot = forwarder.reserveReply(reply.command.hash, queue) }
+        if reply.request == nil { reply.slot = responder.reserveReply(reply.command.hash, queue) }
         if reply.request == nil && reply.command.isChosen && reply.command.failure.isOfChange {
             queue.pointee.keys.noteWrite(reply.command.hash, slot: reply.slot)
         }
@@ -171,10 +171,10 @@ struct DeferredCommands: ~Copyable {
     /// key has a new owner.
     ///
     /// - Returns: The command's reply destination, or nil if the ticket is unknown.
-    mutating func finish(_ result: DeferredResult, _ forwarder: inout Forwarder) -> DeferredReply? {
+    mutating func finish(_ result: DeferredResult, _ forwarder: inout Forwarder, _ responder: inout Responder) -> DeferredReply? {
         guard let reply = replies.removeValue(forKey: result.ticket) else { return nil }
         // Drop the reply if the connection has closed in the meantime.
-        guard let queue = forwarder.replies.connections.find(reply.connection) else { return reply }
+        guard let queue = responder.replies.connections.find(reply.connection) else { return reply }
         queue.pointee.deferred.removeAll { $0.ticket == result.ticket }
         for earlier in queue.pointee.deferred
         where result.reply != nil && earlier.ticket < result.ticket
@@ -191,37 +191,37 @@ struct DeferredCommands: ~Copyable {
                 result.reply == nil || result.isUnconfirmed ? .notExecuted : .reply,
                 identifier: request,
                 epoch: forwarder.epoch, deadline: forwarder.now)
-            forwarder.replies.append(
+            responder.replies.append(
                 frame, result.text(isWhole: true) ?? [refusal.rawValue] + result.command,
                 to: reply.connection)
         } else {
-            answerClient(reply, result, queue, &forwarder)
+            answerClient(reply, result, queue, &forwarder, &responder)
         }
         return reply
     }
 
     private func answerClient(
         _ reply: DeferredReply, _ result: DeferredResult,
-        _ queue: UnsafeMutablePointer<ReplyQueue>, _ forwarder: inout Forwarder
+        _ queue: UnsafeMutablePointer<ReplyQueue>, _ forwarder: inout Forwarder, _ responder: inout Responder
     ) {
         queue.pointee[echoOf: reply.slot] = reply.command.echo
         let request = PendingRequest(
             reply.command, of: reply.connection, slot: reply.slot, isPart: reply.isPart,
             isUnordered: false, at: forwarder.now)
-        guard !result.isUnconfirmed else { return forwarder.answerFailure(request, isKnown: false) }
+        guard !result.isUnconfirmed else { return responder.answerFailure(request, isKnown: false) }
         if let text = result.text(isWhole: !reply.isPart) {
-            guard !forwarder.hasOvertaken(request) else {
-                return forwarder.answerFailure(request, isKnown: !request.failure.isOfChange)
+            guard !responder.hasOvertaken(request) else {
+                return responder.answerFailure(request, isKnown: !request.failure.isOfChange)
             }
             let shown = reply.command.failure == .silent ? [] : text
-            return forwarder.replies.complete(reply.slot, of: reply.connection, with: shown)
+            return responder.replies.complete(reply.slot, of: reply.connection, with: shown)
         }
         if !reply.isPart && !reply.isOvertaken {
             // Another node may own the key by now, so retry the command like a forwarded one.
             queue.pointee.setReserved(reply.slot, false)
-            if forwarder.keepForRetry(request, result.command, epoch: 0) { return }
+            if forwarder.keepForRetry(request, result.command, epoch: 0, &responder) { return }
         }
-        forwarder.answerFailure(request, isKnown: true)
+        responder.answerFailure(request, isKnown: true)
     }
 
     // MARK: Invalidations
@@ -260,11 +260,11 @@ struct DeferredCommands: ~Copyable {
     /// Sends the pending invalidations to holders.
     ///
     /// An unreachable holder is treated as unresponsive, and its session will expire.
-    mutating func tellHolders(_ forwarder: inout Forwarder) {
+    mutating func tellHolders(_ forwarder: inout Forwarder, _ responder: inout Responder) {
         for case .invalidate(let holder, let session, let id, let hash) in effects {
             forwarder.sendMessage(
                 .invalidation(.init(session: session, id: id, hash: hash)), to: holder, of: session,
-                host)
+                host, &responder)
         }
         effects.removeAll(keepingCapacity: true)
     }

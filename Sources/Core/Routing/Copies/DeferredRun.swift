@@ -71,12 +71,12 @@ extension ClusterRouter {
 
     /// Answers a deferred command, or forwards it if it has not run.
     mutating func deliver(_ result: DeferredResult) {
-        let reply = deferred.finish(result, &forwarder)
+        let reply = deferred.finish(result, &forwarder, &responder)
         reviewPrecautions()
         guard let reply, let grant = result.grant else { return }
         let host = host
         host.use(grant.hash) {
-            fills.bind(grant, to: reply.connection, request: reply.request, in: &$0, forwarder)
+            fills.bind(grant, to: reply.connection, request: reply.request, in: &$0, responder)
         }
     }
 }

@@ -21,9 +21,9 @@ internal import Primitives
 struct NearKeeper {
     /// The maximum number of hot keys that are remembered as too large for a region.
     static let largeLimit = 64
-    /// The least time between two rounds of ``tend(_:)``.
+    /// The least time between two rounds of ``tend(_:_:)``.
     private static let tendInterval = Interval.milliseconds(150)
-    /// The rounds of ``tend(_:)`` that one pass over a region takes, which is about 30 s.
+    /// The rounds of ``tend(_:_:)`` that one pass over a region takes, which is about 30 s.
     private static let sweepSteps = 180
 
     private let host: any RouterHost
@@ -35,7 +35,7 @@ struct NearKeeper {
     var large: [KeyHash] = []
     /// The reads that this loop has answered and not yet reported.
     var hits: UInt64 = 0
-    /// The number of reads that programs had reported at the last ``tend(_:)``.
+    /// The number of reads that programs had reported at the last ``tend(_:_:)``.
     private var programReads: UInt64 = 0
     private var nextTending = Instant.distantPast
 
@@ -243,7 +243,7 @@ struct NearKeeper {
     /// Removes some expired or unprofitable copies, and tells the owners which copies are gone.
     ///
     /// Event loop 0 calls this whenever it renews the leases.
-    mutating func tend(_ forwarder: inout Forwarder) {
+    mutating func tend(_ forwarder: inout Forwarder, _ effects: inout [RouterEffect]) {
         let now = forwarder.now
         let before = programReads
         let cells = cells
@@ -281,7 +281,7 @@ struct NearKeeper {
         programReads = reads
         if !releases.isEmpty { RegionHeader.settle() }
         for (member, release) in releases where directory(at: member, forwarder.links) != nil {
-            forwarder.sendMessage(.release(release), to: table.topology.members[member].id)
+            forwarder.sendMessage(.release(release), to: table.topology.members[member].id, &effects)
         }
     }
 }

@@ -45,14 +45,14 @@ struct LoopFills {
         endings = FillEndings(loop: host.loop, of: host.loops)
     }
 
-    /// True if ``finishTurn(at:hasRoom:_:)`` has work, now or later.
+    /// True if ``finishTurn(at:hasRoom:_:_:)`` has work, now or later.
     @inline(__always)
     var isBusy: Bool {
         endings.hasUndistributed || endings.hasEnded || reads.hasReady || reads.isWaiting
             || endings.hasListeners
     }
 
-    /// Returns the time by which ``finishTurn(at:hasRoom:_:)`` must be called, while it is busy.
+    /// Returns the time by which ``finishTurn(at:hasRoom:_:_:)`` must be called, while it is busy.
     func nextDeadline(after now: Instant) -> Instant {
         if endings.hasUndistributed || endings.hasEnded { return now }
         return reads.hasReady ? now + .milliseconds(1) : nextStep
@@ -75,14 +75,14 @@ struct LoopFills {
     /// If the connection closed while the command was deferred, the lease is released immediately.
     mutating func bind(
         _ grant: FillLeases.Grant, to connection: ConnectionNumber, request: UInt64?,
-        in shard: inout ShardInstance, _ forwarder: borrowing Forwarder
+        in shard: inout ShardInstance, _ responder: borrowing Responder
     ) {
         let holder = holder(connection, request)
         shard.fills.assign(grant, to: holder)
-        if forwarder.replies.client(of: connection) == nil {
-            shard.fills.release(grant.hash, by: holder, at: forwarder.now)
+        if responder.replies.client(of: connection) == nil {
+            shard.fills.release(grant.hash, by: holder, at: responder.now)
         } else if request == nil {
-            note(Win(hash: grant.hash, since: forwarder.now), of: connection)
+            note(Win(hash: grant.hash, since: responder.now), of: connection)
         }
         endings.collect(from: &shard)
     }
@@ -127,12 +127,12 @@ struct LoopFills {
     }
 
     /// Releases a closing connection's fill leases and cancels its waiting read.
-    mutating func disconnect(_ connection: ConnectionNumber, _ forwarder: inout Forwarder) {
+    mutating func disconnect(_ connection: ConnectionNumber, _ forwarder: inout Forwarder, _ responder: inout Responder) {
         reads.forget(connection)
         let host = host
         let now = forwarder.now
         let number = holder(connection, nil).connection
-        if forwarder.replies.isPeer(connection) {
+        if responder.replies.isPeer(connection) {
             host.forEach { shard in
                 shard.fills.releaseAll(of: number, at: now)
                 endings.collect(from: &shard)
@@ -140,7 +140,7 @@ struct LoopFills {
         }
         for win in wins.removeValue(forKey: connection) ?? [] {
             if let owner = win.owner {
-                forwarder.sendMessage(.fillGivenUp(win.hash, request: owner.request), to: owner.id)
+                forwarder.sendMessage(.fillGivenUp(win.hash, request: owner.request), to: owner.id, &responder.effects)
             } else {
                 release(win.hash, of: connection, request: nil, at: now)
             }
@@ -154,18 +154,18 @@ struct LoopFills {
     /// Returns the size of the reply if the read was executed locally, otherwise 0.
     @discardableResult
     mutating func ask(
-        _ connection: ConnectionNumber, at now: ClockReading, _ forwarder: inout Forwarder
+        _ connection: ConnectionNumber, at now: ClockReading, _ forwarder: inout Forwarder, _ responder: inout Responder
     ) -> Int {
         guard let read = reads.read(of: connection) else { return 0 }
-        guard host.leaseCells != nil else { return askHere(read, connection, at: now, &forwarder) }
-        forwarder.ask(for: read, of: connection)
+        guard host.leaseCells != nil else { return askHere(read, connection, at: now, &responder) }
+        forwarder.ask(for: read, of: connection, &responder)
         return 0
     }
 
     /// Executes a waiting read locally, on a standalone node.
     private mutating func askHere(
         _ read: WaitingRead, _ connection: ConnectionNumber, at now: ClockReading,
-        _ forwarder: inout Forwarder
+        _ responder: inout Responder
     ) -> Int {
         let host = host
         let moment = Moment(now, notBefore: .lowest)
@@ -187,15 +187,15 @@ struct LoopFills {
                 answer = shard.takeFlat(&output)
             }
             if let grant = shard.fills.takeGrant() {
-                bind(grant, to: connection, request: nil, in: &shard, forwarder)
+                bind(grant, to: connection, request: nil, in: &shard, responder)
             }
             endings.collect(from: &shard)
             return (answer, result.fill == .lost)
         }
         if isLost {
-            lose(connection, answer, read.hash, &forwarder)
+            lose(connection, answer, read.hash, &responder)
         } else {
-            reads.answer(connection, with: answer, &forwarder)
+            reads.answer(connection, with: answer, &responder)
         }
         return answer.count
     }
@@ -203,28 +203,28 @@ struct LoopFills {
     /// Makes a client wait while another client fills a key that this node owns.
     mutating func lose(
         _ connection: ConnectionNumber, _ reply: [UInt8], _ hash: KeyHash,
-        _ forwarder: inout Forwarder
+        _ responder: inout Responder
     ) {
-        let isHeld = endings.listen(hash, in: host, at: forwarder.now)
-        reads.lose(connection, reply, isHeld: isHeld, &forwarder)
+        let isHeld = endings.listen(hash, in: host, at: responder.now)
+        reads.lose(connection, reply, isHeld: isHeld, &responder)
     }
 
     /// Handles the owner's reply to a forwarded read, recording any fill lease that the read won.
     mutating func handleReply(
         _ reply: PeerReply, to request: PendingRequest, _ identifier: UInt64, from owner: NodeID,
-        _ forwarder: inout Forwarder
+        _ forwarder: inout Forwarder, _ responder: inout Responder
     ) {
-        if reply.fill == .won, forwarder.replies.client(of: request.connection) == nil {
-            forwarder.sendMessage(.fillGivenUp(request.hash, request: identifier), to: owner)
+        if reply.fill == .won, responder.replies.client(of: request.connection) == nil {
+            forwarder.sendMessage(.fillGivenUp(request.hash, request: identifier), to: owner, &responder.effects)
         } else if reply.fill == .won {
             let win = Win(hash: request.hash, since: forwarder.now, owner: (owner, identifier))
             note(win, of: request.connection)
         }
-        if reads.handleReply(request, reply, &forwarder) {
+        if reads.handleReply(request, reply, &responder) {
             let key = forwarder.asGuest == nil ? nil : reads.key(of: request.connection)
             if forwarder.asGuest != nil && key == nil { return }
             forwarder.sendMessage(
-                key.map { .fillOfKeyAwaited($0) } ?? .fillAwaited(request.hash), to: owner)
+                key.map { .fillOfKeyAwaited($0) } ?? .fillAwaited(request.hash), to: owner, &responder.effects)
         }
     }
 
@@ -234,12 +234,12 @@ struct LoopFills {
     ///
     /// This runs at the end of each event loop iteration. If `hasRoom` is false, clients are behind
     /// in reading their replies, so only one read is retried.
-    mutating func finishTurn(at now: ClockReading, hasRoom: Bool, _ forwarder: inout Forwarder) {
+    mutating func finishTurn(at now: ClockReading, hasRoom: Bool, _ forwarder: inout Forwarder, _ responder: inout Responder) {
         if now.instant >= nextStep {
             nextStep = now.instant + Self.stepInterval
             endings.step(in: host, at: now.instant)
-            for connection in reads.takeDue(at: now.instant, &forwarder) {
-                ask(connection, at: now, &forwarder)
+            for connection in reads.takeDue(at: now.instant, &responder) {
+                ask(connection, at: now, &forwarder, &responder)
             }
         }
         for (loop, hash) in endings.distribute() { host.notify(.mail(.fillOver(hash), loop: loop)) }
@@ -247,13 +247,13 @@ struct LoopFills {
             let message = CoherenceMessage(
                 sender: forwarder.id, body: .fillOver(hash, wasHeld: true))
             let frame = PeerFrame(.coherence, epoch: forwarder.epoch)
-            for node in listeners { forwarder.replies.append(frame, message.protobuf, to: node) }
+            for node in listeners { responder.replies.append(frame, message.protobuf, to: node) }
             reads.leaseHasEnded(hash)
         }
         var bytes = 0
-        while bytes < Self.turnBytes, let connection = reads.nextReady(at: now.instant, &forwarder)
+        while bytes < Self.turnBytes, let connection = reads.nextReady(at: now.instant, &responder)
         {
-            bytes += ask(connection, at: now, &forwarder)
+            bytes += ask(connection, at: now, &forwarder, &responder)
             guard hasRoom else { break }
         }
         if !isBusy { endings.rest() }

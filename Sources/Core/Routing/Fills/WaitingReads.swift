@@ -32,14 +32,14 @@ struct WaitingReads: Sendable {
     /// Reserves a reply slot for a read that may wait, and pauses the connection until it is
     /// answered.
     mutating func begin(
-        _ read: WaitingRead, of connection: ConnectionNumber, _ forwarder: inout Forwarder
+        _ read: WaitingRead, of connection: ConnectionNumber, _ responder: inout Responder
     ) {
-        guard let queue = forwarder.replies.connections.find(connection) else { return }
+        guard let queue = responder.replies.connections.find(connection) else { return }
         // This read may create a placeholder item, so later commands must not overtake it.
         if read.failure.isOfChange { queue.pointee.keys.markOrdered(read.hash) }
         var read = read
-        read.slot = forwarder.reserveReply(read.hash, queue)
-        forwarder.pause(queue, for: .fill)
+        read.slot = responder.reserveReply(read.hash, queue)
+        responder.pause(queue, for: .fill)
         reads[connection] = read
     }
 
@@ -55,10 +55,10 @@ struct WaitingReads: Sendable {
 
     /// Completes a connection's read with `reply`.
     mutating func answer(
-        _ connection: ConnectionNumber, with reply: [UInt8], _ forwarder: inout Forwarder
+        _ connection: ConnectionNumber, with reply: [UInt8], _ responder: inout Responder
     ) {
         guard let read = reads.removeValue(forKey: connection) else { return }
-        forwarder.replies.complete(read.slot, of: connection, with: reply)
+        responder.replies.complete(read.slot, of: connection, with: reply)
     }
 
     /// Suspends a read because another client holds the fill lease, or answers it if it cannot
@@ -69,15 +69,15 @@ struct WaitingReads: Sendable {
     ///   - reply: The reply to send if the wait times out.
     ///   - isHeld: True if a notification will arrive when the lease ends. If false, the read is
     ///     retried after a short delay.
-    ///   - forwarder: The event loop's forwarder.
+    ///   - responder: The event loop's responder.
     mutating func lose(
         _ connection: ConnectionNumber, _ reply: [UInt8], isHeld: Bool,
-        _ forwarder: inout Forwarder
+        _ responder: inout Responder
     ) {
         guard var read = reads[connection] else { return }
-        let now = forwarder.now
+        let now = responder.now
         guard read.mayWait, now < read.deadline, waitingCount < WaitReason.fill.limit.count else {
-            return answer(connection, with: reply, &forwarder)
+            return answer(connection, with: reply, &responder)
         }
         read.losingReply = reply
         let patience = isHeld ? Self.retryDelay : read.nextPause()
@@ -90,30 +90,30 @@ struct WaitingReads: Sendable {
     /// Handles the owner's reply to a request that may win a fill lease.
     ///
     /// - Parameters:
-    ///   - request: The request, as returned by ``Forwarder/receive(_:_:over:at:)``.
+    ///   - request: The request, as returned by ``Forwarder/receive(_:_:over:at:_:)``.
     ///   - reply: The owner's reply.
-    ///   - forwarder: The event loop's forwarder.
+    ///   - responder: The event loop's responder.
     /// - Returns: True if the caller should ask the owner to report when the other client's lease
     ///   ends.
     mutating func handleReply(
         _ request: PendingRequest, _ reply: PeerReply,
-        _ forwarder: inout Forwarder
+        _ responder: inout Responder
     ) -> Bool {
         // If this request is not the connection's waiting read, deliver its reply unchanged.
         guard request.waitsForFill, let read = reads[request.connection],
             read.slot == request.slot
         else {
-            forwarder.complete(request, with: reply.bytes)
+            responder.complete(request, with: reply.bytes)
             return false
         }
         let text = reply.shaped(for: read)
         guard reply.fill != .lost else {
             lose(
-                request.connection, text, isHeld: true, &forwarder)
+                request.connection, text, isHeld: true, &responder)
             return true
         }
         forget(request.connection)
-        text.withUnsafeBytes { forwarder.complete(request, with: $0) }
+        text.withUnsafeBytes { responder.complete(request, with: $0) }
         return false
     }
 
@@ -126,10 +126,10 @@ struct WaitingReads: Sendable {
     /// Answers a waiting read at once, because its client has stopped sending.
     ///
     /// This does nothing if the read is in flight to the owner, whose reply will answer it.
-    mutating func giveUp(_ connection: ConnectionNumber, _ forwarder: inout Forwarder) {
+    mutating func giveUp(_ connection: ConnectionNumber, _ responder: inout Responder) {
         guard let read = reads[connection], case .waiting = read.state else { return }
         remove(connection, read.hash)
-        answer(connection, with: read.losingReply, &forwarder)
+        answer(connection, with: read.losingReply, &responder)
     }
 
     private mutating func remove(_ connection: ConnectionNumber, _ hash: KeyHash) {
@@ -171,11 +171,11 @@ struct WaitingReads: Sendable {
 
     /// Returns the next connection whose read should be retried, answering any that have timed out.
     mutating func nextReady(
-        at now: Instant, _ forwarder: inout Forwarder
+        at now: Instant, _ responder: inout Responder
     ) -> ConnectionNumber? {
         while let connection = ready.popFirst() {
             guard let read = reads[connection], case .ready = read.state else { continue }
-            if ask(connection, read, at: now, &forwarder) { return connection }
+            if ask(connection, read, at: now, &responder) { return connection }
         }
         return nil
     }
@@ -183,7 +183,7 @@ struct WaitingReads: Sendable {
     /// Returns the connections whose retry time has come, and answers the reads that have timed
     /// out.
     mutating func takeDue(
-        at now: Instant, _ forwarder: inout Forwarder
+        at now: Instant, _ responder: inout Responder
     ) -> [ConnectionNumber] {
         var due: [ConnectionNumber] = []
         for (hash, connections) in waiting {
@@ -199,7 +199,7 @@ struct WaitingReads: Sendable {
         }
         waitingCount -= due.count
         return due.sorted().filter { connection in
-            reads[connection].map { ask(connection, $0, at: now, &forwarder) } ?? false
+            reads[connection].map { ask(connection, $0, at: now, &responder) } ?? false
         }
     }
 
@@ -208,10 +208,10 @@ struct WaitingReads: Sendable {
     /// If the read has timed out, this answers it instead and returns false.
     private mutating func ask(
         _ connection: ConnectionNumber, _ read: WaitingRead, at now: Instant,
-        _ forwarder: inout Forwarder
+        _ responder: inout Responder
     ) -> Bool {
         guard now < read.deadline else {
-            answer(connection, with: read.losingReply, &forwarder)
+            answer(connection, with: read.losingReply, &responder)
             return false
         }
         reads[connection]?.state = .asked

@@ -49,13 +49,13 @@ extension ClusterRouter {
     @inline(never)
     mutating func finishFlashTurn(hasRoom: Bool) {
         values.hasRoom = hasRoom
-        values.step(host, forwarder.replies, at: now.instant)
+        values.step(host, responder.replies, at: now.instant)
         fillGaps()
     }
 
     private mutating func fillGaps() {
         while let read = values.takeFinished() {
-            forwarder.waits.replies.fill(read.gaps, with: read.values, of: read.ticket)
+            responder.waits.replies.fill(read.gaps, with: read.values, of: read.ticket)
             end(.flash, of: read.ticket)
         }
     }

@@ -94,7 +94,7 @@ extension ClusterRouter {
         barrier.review(progress, prefixes, at: now.instant)
         let isInFlight = barrier.isInFlight
         let done = progress.done
-        let over = forwarder.unpause(.flush) { !isInFlight || done >= $0 }
+        let over = responder.unpause(.flush) { !isInFlight || done >= $0 }
         barrier.released = isInFlight ? barrier.released + over : []
     }
 }

@@ -1,4 +1,4 @@
-// Handles replies from other nodes, and reports failures to clients.
+// Matches replies from other nodes to their requests, and decides whether to retry a refused one.
 internal import MemcacheProtocol
 internal import Placement
 internal import Primitives
@@ -16,12 +16,13 @@ extension Forwarder {
     ///   - payload: The frame's payload.
     ///   - link: The link on which the frame arrived.
     ///   - heardAt: A time at or after the frame's arrival.
+    ///   - responder: The event loop's responder.
     /// - Returns: The request, if its reply may involve a fill lease. The caller must then handle
-    ///   the lease and call ``complete(_:with:)``.
+    ///   the lease and call ``Responder/complete(_:with:isSoft:)``.
     /// - Throws: ``PeerFrameError/unasked`` if the frame is not a reply.
     mutating func receive(
         _ frame: PeerFrame, _ payload: UnsafeRawBufferPointer, over link: Int,
-        at heardAt: Instant
+        at heardAt: Instant, _ responder: inout Responder
     ) throws(PeerFrameError) -> PendingRequest? {
         guard frame.kind == .reply || frame.kind == .notExecuted,
             let open = links[link]?.pointee.state.open
@@ -33,81 +34,26 @@ extension Forwarder {
             return nil
         }
         if frame.kind == .notExecuted, payload.first == ServeGate.Refusal.unconfirmed.rawValue {
-            if let link = links[link] { lose(request, on: link) }
+            if let link = links[link] { lose(request, on: link, &responder) }
             return nil
         }
         if request.line != PendingRequest.noLine,
-            request.isToBackup && repeatMiss(request, frame, payload, link)
-                || endWrite(request, frame, payload, link)
+            request.isToBackup && repeatMiss(request, frame, payload, link, &responder)
+                || endWrite(request, frame, payload, link, &responder)
         {
             return nil
         }
         guard frame.kind == .reply else {
-            handleRefusal(request, payload, frame.epoch, link)
+            handleRefusal(request, payload, frame.epoch, link, &responder)
             return nil
         }
-        effects.append(.finished(FinishedRequest(request, .answered, at: heardAt)))
+        responder.effects.append(.finished(FinishedRequest(request, .answered, at: heardAt)))
         guard request.mayFill else {
-            complete(request, with: payload)
+            responder.complete(request, with: payload)
             return nil
         }
-        replies.connections.find(request.connection)?.pointee.setReserved(request.slot, true)
+        responder.replies.connections.find(request.connection)?.pointee.setReserved(request.slot, true)
         return request
-    }
-
-    /// Delivers the reply to a request to its client.
-    mutating func complete(
-        _ request: PendingRequest, with payload: UnsafeRawBufferPointer, isSoft: Bool = false
-    ) {
-        guard let queue = replies.connections.find(request.connection) else { return }
-        replies.markDirty(queue)
-        guard !hasOvertaken(request, isSoft: isSoft) else {
-            return answerFailure(request, isKnown: !request.failure.isOfChange)
-        }
-        // If an owner answers its share of a multi-key read with an error, treat its keys as
-        // misses.
-        var bytes = request.isPart ? PeerReply(payload).hits : payload
-        if request.failure == .silent { bytes = UnsafeRawBufferPointer(start: nil, count: 0) }
-        if request.verb.mayReturnValue {
-            queue.pointee.fit(bytes.count, request.readKeys)
-            reads.recordReplies(bytes.count, count: request.readKeys)
-        }
-        guard request.part == PendingRequest.noPart else {
-            return queue.pointee.complete(request.slot, part: Int(request.part), with: bytes)
-        }
-        if bytes.count >= SendBuffer.largeBytes, queue.pointee.isNextToSend(request.slot),
-            let count = replies.sendAtOnce?(bytes, queue.pointee.client)
-        {
-            bytes = UnsafeRawBufferPointer(rebasing: bytes[count...])
-        }
-        queue.pointee.complete(request.slot, with: bytes, count: Int(request.readCount))
-    }
-
-    // MARK: Failures
-
-    /// Fails a request; `isKnown` is true if it is known not to have been executed.
-    mutating func fail(_ request: PendingRequest, isKnown: Bool) {
-        effects.append(
-            .finished(FinishedRequest(request, isKnown ? .refused : .silent, at: now)))
-        answerFailure(request, isKnown: isKnown)
-    }
-
-    mutating func answerFailure(_ request: PendingRequest, isKnown: Bool) {
-        guard let queue = replies.connections.find(request.connection) else { return }
-        replies.markDirty(queue)
-        if request.failure == .close { replies.cut(queue, behind: request.slot) }
-        guard request.part == PendingRequest.noPart else {
-            let none = UnsafeRawBufferPointer(start: nil, count: 0)
-            return queue.pointee.complete(request.slot, part: Int(request.part), with: none)
-        }
-        let echo = queue.pointee[echoOf: request.slot]
-        // A miss would tell the client that a chosen key has no item.
-        let isMiss = request.failure.isMiss && !request.isPart
-        let failure = request.isChosen && isMiss ? .error : request.failure
-        let text = failure.reply(isKnown: isKnown && !request.isRepeat, repeating: echo)
-        for slot in request.slot..<request.slot + Int(request.readCount) {
-            text.withUnsafeBytes { queue.pointee.complete(slot, with: $0) }
-        }
     }
 
     // MARK: Refused requests
@@ -116,14 +62,14 @@ extension Forwarder {
     /// request.
     private mutating func handleRefusal(
         _ request: PendingRequest, _ payload: UnsafeRawBufferPointer, _ epoch: UInt64,
-        _ link: Int
+        _ link: Int, _ responder: inout Responder
     ) {
         if request.isToHolder, let holder = links[link]?.pointee.member.id {
             refusals.note(request.hash.value, by: holder, at: now)
         }
         guard request.readCount > 1 else {
-            if !retry(request, payload, epoch, link) {
-                fail(request, isKnown: true)
+            if !retry(request, payload, epoch, link, &responder) {
+                responder.fail(request, isKnown: true)
             }
             return
         }
@@ -139,22 +85,22 @@ extension Forwarder {
             if let key = parser.key(of: Array(text.dropFirst())) {
                 single = request.single(number, KeyHash(of: key.span.bytes))
                 if single.keyBits & request.keyBits != 0,
-                    text.withUnsafeBytes({ retry(single, $0, epoch, link) })
+                    text.withUnsafeBytes({ retry(single, $0, epoch, link, &responder) })
                 {
                     continue
                 }
             }
-            fail(single, isKnown: true)
+            responder.fail(single, isKnown: true)
         }
     }
 
     /// Queues a refused request for a retry, or returns false if it must fail.
     private mutating func retry(
         _ request: PendingRequest, _ payload: UnsafeRawBufferPointer, _ epoch: UInt64,
-        _ link: Int
+        _ link: Int, _ responder: inout Responder
     ) -> Bool {
         guard let reason = payload.first.flatMap({ ServeGate.Refusal(rawValue: $0) }),
-            payload.count > 1, let queue = replies.connections.find(request.connection)
+            payload.count > 1, let queue = responder.replies.connections.find(request.connection)
         else { return false }
         let isPassing = reason == .moved || reason == .unsettled
         if request.waitsForOwner(faults) {
@@ -170,8 +116,8 @@ extension Forwarder {
             let epoch = reason == .moved ? epoch : 0
             let failed = isLost ? link : nil
             return request.failure.isOfChange
-                ? keepForRetry(request, text, epoch: epoch, failedOn: failed)
-                : repeatRead(request, text, epoch: epoch, failedOn: failed)
+                ? keepForRetry(request, text, epoch: epoch, failedOn: failed, &responder)
+                : repeatRead(request, text, epoch: epoch, failedOn: failed, &responder)
         }
         guard isPassing else { return false }
         // Do not retry a read if a later command may have overtaken it, because the read could then
@@ -179,7 +125,7 @@ extension Forwarder {
         // command went to the owner.
         let isFollowed =
             links[link]?.pointee.state.open?.pointee.hasBeside(request) == true
-            || waits.parked[.restart].contains {
+            || responder.waits.parked[.restart].contains {
                 $0.link == link && $0.request.mayConflict(request)
             }
             || queue.pointee.keys.isFollowed(request.hash)
@@ -188,6 +134,6 @@ extension Forwarder {
         // has the original key.
         let text = Array(payload.dropFirst())
         guard request.isPart || parser.hash(ofKeyIn: text) == request.hash else { return false }
-        return keepForRetry(request, text, epoch: reason == .moved ? epoch : 0)
+        return keepForRetry(request, text, epoch: reason == .moved ? epoch : 0, &responder)
     }
 }

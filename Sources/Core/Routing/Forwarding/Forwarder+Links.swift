@@ -17,38 +17,39 @@ extension Forwarder {
     ///   - link: The link's number.
     ///   - clock: A reading of the other node's clock.
     ///   - heardAt: The local time at which that reading arrived.
-    public mutating func opened(_ link: Int, clock: Instant, heardAt: Instant) {
+    ///   - responder: The event loop's responder.
+    public mutating func opened(_ link: Int, clock: Instant, heardAt: Instant, _ responder: inout Responder) {
         guard let opened = links[link] else { return }
         // Requests sent over the previous connection will never be answered.
-        if opened.pointee.state.open != nil { closed(link) }
+        if opened.pointee.state.open != nil { closed(link, &responder) }
         opened.pointee.openings += 1
         // The peer may be a new process with a different clock, so reset the clock offset.
         opened.pointee.state.open(ClockOffset(clock, at: heardAt))
         links.activate(opened)
         for message in opened.pointee.waitingMessages { append(message, to: opened) }
         opened.pointee.waitingMessages = []
-        wake(.opening, on: link)
+        wake(.opening, on: link, &responder)
     }
 
     /// Fails all requests on a link that broke or could not be opened.
-    public mutating func closed(_ link: Int) {
+    public mutating func closed(_ link: Int, _ responder: inout Responder) {
         guard let closed = links[link] else { return }
         links.activate(closed)
         closed.pointee.waitingMessages = []
-        for request in closed.pointee.state.close() { lose(request, on: closed) }
-        wake(.opening, on: link)
-        resumeBlocked(on: link)
+        for request in closed.pointee.state.close() { lose(request, on: closed, &responder) }
+        wake(.opening, on: link, &responder)
+        resumeBlocked(on: link, &responder)
     }
 
-    mutating func forgetIfRetired(_ number: Int) {
+    mutating func forgetIfRetired(_ number: Int, _ responder: inout Responder) {
         guard let link = links[number], link.pointee.isRetiring, !link.pointee.isAwaited,
             now >= link.pointee.keptUntil
         else {
             return
         }
-        closed(number)
+        closed(number, &responder)
         links.remove(number)
-        effects.append(.disconnect(link: number))
+        responder.effects.append(.disconnect(link: number))
     }
 
     // MARK: Messages
@@ -57,15 +58,15 @@ extension Forwarder {
     ///
     /// Dropping is safe: a holder that misses an invalidation loses its copies when its session
     /// expires, and hot key announcements are repeated.
-    public mutating func sendMessage(_ body: CoherenceMessage.Body, to node: NodeID) {
-        sendMessage(CoherenceMessage(sender: id, body: body).protobuf, to: node)
+    public mutating func sendMessage(_ body: CoherenceMessage.Body, to node: NodeID, _ effects: inout [RouterEffect]) {
+        sendMessage(CoherenceMessage(sender: id, body: body).protobuf, to: node, &effects)
     }
 
     /// Sends an already encoded message to a node if its link is open and not full.
     ///
     /// A message from one near node to another, such as a query about hot keys, opens a temporary
     /// link.
-    public mutating func sendMessage(_ message: [UInt8], to node: NodeID) {
+    public mutating func sendMessage(_ message: [UInt8], to node: NodeID, _ effects: inout [RouterEffect]) {
         guard let place = table?.topology.memberIndex(of: node), node != id else {
             if let link = openLink(to: node) { append(message, to: link) }
             return
@@ -73,7 +74,7 @@ extension Forwarder {
         if let link = links.number(at: place).flatMap({ links[$0] }) {
             return append(message, to: link)
         }
-        guard let link = temporaryLink(at: place) else { return }
+        guard let link = temporaryLink(at: place, &effects) else { return }
         link.pointee.keptUntil = now + Self.temporaryLinkTime
         if link.pointee.state.open != nil {
             append(message, to: link)
@@ -83,7 +84,7 @@ extension Forwarder {
     }
 
     /// Returns the temporary link to the member with this index, and adds it if necessary.
-    private mutating func temporaryLink(at place: Int) -> UnsafeMutablePointer<Link>? {
+    private mutating func temporaryLink(at place: Int, _ effects: inout [RouterEffect]) -> UnsafeMutablePointer<Link>? {
         guard let member = table?.topology.members[place] else { return nil }
         let known = links.places.firstIndex {
             $0?.pointee.member.id == member.id && $0?.pointee.member.peer == member.peer
@@ -122,41 +123,42 @@ extension Forwarder {
     /// - Parameters:
     ///   - link: The link to check; the caller checks each active link once per iteration.
     ///   - isReceiving: True if part of a reply has arrived and more is still arriving.
-    public mutating func tick(_ link: Int, isReceiving: Bool) {
+    ///   - responder: The event loop's responder.
+    public mutating func tick(_ link: Int, isReceiving: Bool, _ responder: inout Responder) {
         guard let looked = links[link] else { return }
-        if looked.pointee.hold != nil { reviewHold(of: link) }
+        if looked.pointee.hold != nil { reviewHold(of: link, &responder) }
         if let open = looked.pointee.state.open {
-            if open.pointee.inFlight > 0 { loseExpired(on: link, looked, open, isReceiving) }
+            if open.pointee.inFlight > 0 { loseExpired(on: link, looked, open, isReceiving, &responder) }
             if faults.isWatchful || open.pointee.watch.isSilent {
                 if looked.pointee.watch(open, &faults, at: now) {
-                    for read in open.pointee.takeReads() { lose(read, on: looked) }
+                    for read in open.pointee.takeReads() { lose(read, on: looked, &responder) }
                 }
-                if open.pointee.stallIfSilent() { effects.append(.suspect(link: link)) }
+                if open.pointee.stallIfSilent() { responder.effects.append(.suspect(link: link)) }
             }
             if open.pointee.isStalled && open.pointee.inFlight == 0 {
-                effects.append(.hangUp(link: link))
+                responder.effects.append(.hangUp(link: link))
             } else {
                 open.pointee.askForTimeIfDue(
                     at: now, epoch: epoch, output: &looked.pointee.output.bytes)
             }
         }
-        if looked.pointee.isRetiring { forgetIfRetired(link) }
+        if looked.pointee.isRetiring { forgetIfRetired(link, &responder) }
     }
 
     /// Fails the expired requests of a link, which then counts as stalled and takes no new ones.
     @inline(never)
     private mutating func loseExpired(
         on number: Int, _ link: UnsafeMutablePointer<Link>, _ open: UnsafeMutablePointer<OpenLink>,
-        _ isReceiving: Bool
+        _ isReceiving: Bool, _ responder: inout Responder
     ) {
         // An owner that answers probes may be holding its replies for a silent backup node.
         let extra = faults.hasBackups && open.pointee.isAnswering ? WaitReason.backup.timeout : nil
         if extra != nil { faults.hasSlowReplies = true }
         while let late = open.pointee.takeExpired(at: now, extendedBy: extra) {
-            lose(late, on: link)
+            lose(late, on: link, &responder)
             // The link is not stalled if it is busy receiving a large reply.
             if isReceiving { continue }
-            if !open.pointee.isStalled { effects.append(.suspect(link: number)) }
+            if !open.pointee.isStalled { responder.effects.append(.suspect(link: number)) }
             open.pointee.isStalled = true
         }
     }
@@ -164,39 +166,18 @@ extension Forwarder {
     // MARK: Back-pressure
 
     /// Pauses a connection until the link to a member is less busy.
-    mutating func block(_ connection: ConnectionNumber, on member: Int) {
+    mutating func block(_ connection: ConnectionNumber, on member: Int, _ responder: inout Responder) {
         guard let number = links.number(at: member), let link = links[number] else { return }
         link.pointee.hasBlocked = true
         links.activate(link)
-        pause(connection, for: .link, on: UInt64(number))
+        responder.pause(connection, for: .link, on: UInt64(number))
     }
 
     /// Resumes the connections blocked on a link once its backlog has shrunk or it has become
     /// unusable.
-    public mutating func resumeBlocked(on number: Int) {
+    public mutating func resumeBlocked(on number: Int, _ responder: inout Responder) {
         guard let link = links[number], link.pointee.hasBlocked, link.pointee.isCalm else { return }
         link.pointee.hasBlocked = false
-        unpause(.link) { $0 == UInt64(number) }
-    }
-
-    // MARK: Peers with a newer routing table
-
-    /// Pauses a link whose request needs a newer routing table than this node has.
-    ///
-    /// Later requests on the link wait too, since their tables are at least as new. If the wait
-    /// times out, the peer's requests are refused until the table arrives.
-    ///
-    /// - Parameters:
-    ///   - epoch: The epoch of the sender's routing table.
-    ///   - connection: The link on which the request arrived.
-    /// - Returns: True if the request must wait.
-    public mutating func mustWaitForTable(
-        _ epoch: UInt64, _ connection: ConnectionNumber
-    ) -> Bool {
-        guard let queue = replies.connections.find(connection) else { return false }
-        if epoch <= self.epoch { queue.pointee.hasMissedTable = false }
-        guard epoch > self.epoch, !queue.pointee.hasMissedTable else { return false }
-        pause(connection, for: .table, on: epoch)
-        return true
+        responder.unpause(.link) { $0 == UInt64(number) }
     }
 }

@@ -19,10 +19,10 @@ extension Forwarder {
     /// connection attempt, for which the command waits.
     mutating func submit(
         _ command: borrowing PeerCommand, _ text: UnsafeRawBufferPointer, to member: Int,
-        of connection: ConnectionNumber
+        of connection: ConnectionNumber, _ responder: inout Responder
     ) {
-        guard let queue = replies.connections.find(connection) else { return }
-        replies.markDirty(queue)
+        guard let queue = responder.replies.connections.find(connection) else { return }
+        responder.replies.markDirty(queue)
         let isUnordered =
             !command.failure.isOfChange && !queue.pointee.keys.isOrdered(command.hash)
         recordKey(command, queue, isUnordered: isUnordered)
@@ -32,7 +32,7 @@ extension Forwarder {
         if command.isChosen && command.failure.isOfChange {
             queue.pointee.keys.noteWrite(command.hash, slot: request.slot)
         }
-        assign(request, text, to: member, queue)
+        assign(request, text, to: member, queue, &responder)
     }
 
     /// Passes a request whose reply slot is already reserved to a member's link.
@@ -42,27 +42,27 @@ extension Forwarder {
     @inline(__always)
     mutating func assign(
         _ request: PendingRequest, _ text: UnsafeRawBufferPointer, to member: Int,
-        _ queue: UnsafeMutablePointer<ReplyQueue>
+        _ queue: UnsafeMutablePointer<ReplyQueue>, _ responder: inout Responder
     ) {
         if let link = links.number(at: member) {
-            guard offer(request, text, to: link) else { return }
-        } else if !keepForRetry(request, Array(text), epoch: 0) {
-            return fail(request, isKnown: true)
+            guard offer(request, text, to: link, &responder) else { return }
+        } else if !keepForRetry(request, Array(text), epoch: 0, &responder) {
+            return responder.fail(request, isKnown: true)
         }
-        pauseIfNeeded(queue, after: request)
+        pauseIfNeeded(queue, after: request, &responder)
     }
 
     /// Sends a read that may wait for a fill to the key's owner, using its reserved reply slot.
-    mutating func ask(for read: WaitingRead, of connection: ConnectionNumber) {
-        guard let queue = replies.connections.find(connection) else { return }
+    mutating func ask(for read: WaitingRead, of connection: ConnectionNumber, _ responder: inout Responder) {
+        guard let queue = responder.replies.connections.find(connection) else { return }
         queue.pointee[echoOf: read.slot] = read.classic == nil ? parser.echo(of: read.text) : nil
         let request = PendingRequest(
             read.command, of: connection, slot: read.slot, isUnordered: false, at: now)
-        guard let link = findLink(toOwnerOf: read.key.span.bytes) else {
-            return fail(request, isKnown: true)
+        guard let link = findLink(toOwnerOf: read.key.span.bytes, &responder.effects) else {
+            return responder.fail(request, isKnown: true)
         }
         queue.pointee.setReserved(read.slot, false)
-        read.text.withUnsafeBytes { _ = offer(request, $0, to: link) }
+        read.text.withUnsafeBytes { _ = offer(request, $0, to: link, &responder) }
     }
 
     /// Adds a read to the previous read's frame, or returns false if it needs a frame of its own.
@@ -72,9 +72,9 @@ extension Forwarder {
     /// - Precondition: No reply has been built that belongs between the two reads' replies.
     mutating func join(
         _ text: UnsafeRawBufferPointer, _ hash: KeyHash, to member: Int, isToHolder: Bool,
-        of connection: ConnectionNumber
+        of connection: ConnectionNumber, _ responder: inout Responder
     ) -> Bool {
-        guard let queue = replies.connections.find(connection), !queue.pointee.keys.isOrdered(hash),
+        guard let queue = responder.replies.connections.find(connection), !queue.pointee.keys.isOrdered(hash),
             let link = links.number(at: member).flatMap({ links[$0] }),
             let open = link.pointee.state.open, case let output = link.pointee.output,
             open.pointee.join(
@@ -84,7 +84,7 @@ extension Forwarder {
         queue.pointee.keys.insert(hash)
         _ = queue.pointee.expect()
         sentCounts.first += 1
-        queue.pointee.pauseIfFull(afterRead: true, &effects)
+        queue.pointee.pauseIfFull(afterRead: true, &responder.effects)
         return true
     }
 
@@ -103,13 +103,13 @@ extension Forwarder {
 
     /// Pauses the connection if a later command could overtake this request or its reply queue is
     /// full.
-    private mutating func pauseIfNeeded(
-        _ queue: UnsafeMutablePointer<ReplyQueue>, after request: borrowing PendingRequest
+    private func pauseIfNeeded(
+        _ queue: UnsafeMutablePointer<ReplyQueue>, after request: borrowing PendingRequest, _ responder: inout Responder
     ) {
         // Pause the connection until the holder replies. Later commands go to the owner, so they
         // could otherwise return an older value than this read, or write before this read runs.
-        if request.isToHolder { pause(queue, for: .order) }
-        queue.pointee.pauseIfFull(afterRead: request.verb.mayReturnValue, &effects)
+        if request.isToHolder { responder.pause(queue, for: .order) }
+        queue.pointee.pauseIfFull(afterRead: request.verb.mayReturnValue, &responder.effects)
     }
 
     // MARK: Frames
@@ -119,7 +119,7 @@ extension Forwarder {
     /// If neither is possible and the request cannot wait for an owner, this fails the request and
     /// returns false.
     mutating func offer(
-        _ request: PendingRequest, _ text: UnsafeRawBufferPointer, to number: Int
+        _ request: PendingRequest, _ text: UnsafeRawBufferPointer, to number: Int, _ responder: inout Responder
     ) -> Bool {
         if let link = links[number] {
             if link.pointee.takesRequests,
@@ -128,15 +128,15 @@ extension Forwarder {
                 issue(request, text, over: link, open)
                 return true
             }
-            if park(request, text, on: number) { return true }
+            if park(request, text, on: number, &responder) { return true }
         }
-        return holdOrFail(request, text, failedOn: number)
+        return holdOrFail(request, text, failedOn: number, &responder)
     }
 
     /// Parks a request if its link is held or opening for the first time, or else returns false.
     @inline(never)
     private mutating func park(
-        _ request: PendingRequest, _ text: UnsafeRawBufferPointer, on number: Int
+        _ request: PendingRequest, _ text: UnsafeRawBufferPointer, on number: Int, _ responder: inout Responder
     ) -> Bool {
         guard let link = links[number], case let isHeld = link.pointee.hold != nil,
             isHeld || link.pointee.state.isOpening && !link.pointee.isSuspect
@@ -149,7 +149,7 @@ extension Forwarder {
                 faults.answersSoftly
                 ? request.deadline - PendingRequest.timeout + Outage.writeWait : request.deadline
         }
-        return park(command)
+        return responder.park(command)
     }
 
     /// Puts a request in flight on an open link, and keeps its text if it may be needed again.

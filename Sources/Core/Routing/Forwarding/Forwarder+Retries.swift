@@ -18,10 +18,10 @@ extension Forwarder {
     /// soft answer waits. `isWhole` is false if `text` lacks the write's value.
     mutating func keepForRetry(
         _ request: PendingRequest, _ text: [UInt8], epoch: UInt64, failedOn link: Int? = nil,
-        isWhole: Bool = true, notBefore: Instant = .distantPast
+        isWhole: Bool = true, notBefore: Instant = .distantPast, _ responder: inout Responder
     ) -> Bool {
         // Refuse the retry if there is no routing table, because it would never be sent.
-        guard table != nil, replies.client(of: request.connection) != nil else { return false }
+        guard table != nil, responder.replies.client(of: request.connection) != nil else { return false }
         var request = request
         if request.attempts < .max { request.attempts += 1 }
         request.isUnordered = false
@@ -40,67 +40,39 @@ extension Forwarder {
             guard link == nil else { return false }
             retry.end = request.lastSending
         }
-        if !waits.parked.hasRoom(for: retry) && retry.answer?.early != nil { retry.giveUp(at: now) }
-        return now < retry.end && park(retry)
+        if !responder.waits.parked.hasRoom(for: retry) && retry.answer?.early != nil { retry.giveUp(at: now) }
+        return now < retry.end && responder.park(retry)
     }
 
     /// Removes and returns the retries that are due and would overtake nothing.
-    mutating func takeDueRetries() -> [ParkedCommand] {
-        let marks = waits.parked[.owner].map {
-            $0.isDue(at: now, epoch: epoch) && !wouldOvertake($0.request)
+    func takeDueRetries(_ responder: inout Responder) -> [ParkedCommand] {
+        let marks = responder.waits.parked[.owner].map {
+            $0.isDue(at: now, epoch: epoch) && !wouldOvertake($0.request, responder)
         }
-        return waits.parked.take(.owner, marked: marks)
-    }
-
-    /// Returns true if a retry is in time and its client still expects the reply.
-    func isWanted(_ retry: ParkedCommand) -> Bool {
-        let queue = replies.connections.find(retry.request.connection)
-        return now < retry.end && queue?.pointee.isBehindCut(retry.request.slot) == false
+        return responder.waits.parked.take(.owner, marked: marks)
     }
 
     /// Resends a request to its key's current owner.
-    mutating func resend(_ retry: ParkedCommand) {
-        guard replies.connections.find(retry.request.connection) != nil else { return }
+    mutating func resend(_ retry: ParkedCommand, _ responder: inout Responder) {
+        guard responder.replies.connections.find(retry.request.connection) != nil else { return }
         var request = retry.request
         let backup = request.isToBackup ? backup(ofKeyIn: retry.text) : nil
         if request.isToBackup && backup == nil { request.fallback = .none }
-        guard isWanted(retry), let key = parser.key(of: retry.text),
-            let link = backup.map({ findLink(to: $0.node) }) ?? findLink(toOwnerOf: key.span.bytes)
-        else { return fail(retry.request, isKnown: true) }
+        guard responder.isWanted(retry), let key = parser.key(of: retry.text),
+            let link = backup.map({ findLink(to: $0.node, &responder.effects) }) ?? findLink(toOwnerOf: key.span.bytes, &responder.effects)
+        else { return responder.fail(retry.request, isKnown: true) }
         if now >= request.lastSending { request.postponeDeadline(from: now) }
-        retry.text.withUnsafeBytes { _ = offer(request, $0, to: link) }
-    }
-
-    /// Returns true if a reply could show a value that an earlier, waiting write has replaced.
-    ///
-    /// The caller must then fail the request, which makes a read miss. If a write overtook requests
-    /// that await a retry, this fails those requests and returns false. A soft answer has no value.
-    mutating func hasOvertaken(_ request: PendingRequest, isSoft: Bool = false) -> Bool {
-        func isOvertaken(_ retry: ParkedCommand) -> Bool { request.follows(retry.request) }
-        // A write that got no reply may not have run, and its key is not deleted yet.
-        if waits.parked.reasons[.delete], !isSoft, request.showsValue,
-            waits.parked[.delete].contains(where: isOvertaken)
-        {
-            return true
-        }
-        guard waits.parked.reasons[.owner], waits.parked[.owner].contains(where: isOvertaken) else {
-            return false
-        }
-        guard request.failure.isOfChange else { return true }
-        for old in waits.parked.take(.owner, where: isOvertaken) {
-            fail(old.request, isKnown: true)
-        }
-        return false
+        retry.text.withUnsafeBytes { _ = offer(request, $0, to: link, &responder) }
     }
 
     /// Returns the link to a key's owner, which may be this node, or nil if there is none.
-    mutating func findLink(toOwnerOf key: RawSpan) -> Int? {
+    mutating func findLink(toOwnerOf key: RawSpan, _ effects: inout [RouterEffect]) -> Int? {
         guard let owner = table?.route(key, KeyHash(of: key)).owner else { return nil }
-        return findLink(to: Int(owner))
+        return findLink(to: Int(owner), &effects)
     }
 
     /// Returns the link to the member with this index, which may be this node.
-    private mutating func findLink(to member: Int) -> Int? {
+    private mutating func findLink(to member: Int, _ effects: inout [RouterEffect]) -> Int? {
         guard let table, let own = table.ownIndex, own == member else {
             return links.number(at: member)
         }

@@ -130,20 +130,20 @@ struct GatheredLine: ~Copyable {
 
     /// Sends each owner its keys; `reply` holds the local hits and any earlier replies.
     mutating func send(
-        behind reply: inout ReplyBuffer, _ forwarder: inout Forwarder, _ host: any RouterHost
+        behind reply: inout ReplyBuffer, _ forwarder: inout Forwarder, _ responder: inout Responder, _ host: any RouterHost
     ) {
         defer {
             connection = nil
             for member in texts.indices { texts[member].removeAll() }
         }
-        guard let connection, let queue = forwarder.replies.connections.find(connection) else {
+        guard let connection, let queue = responder.replies.connections.find(connection) else {
             return
         }
         order.addOwnHits(upTo: reply.count)
         // With a single owner and no local hits in between, the reply needs no merging.
         let ownHits = order.isMixed ? Self.takeHits(from: order.start, &reply, host) : nil
-        if reply.count > 0 { forwarder.replies.append(&reply, to: connection, host) }
-        forwarder.replies.markDirty(queue)
+        if reply.count > 0 { responder.replies.append(&reply, to: connection, host) }
+        responder.replies.markDirty(queue)
         let slot = ownHits.map { expectMerged(with: $0, queue) }
         // Send one request per owner, so that an unreachable owner affects only its own keys.
         for member in texts.indices where texts[member].keyCount > 0 {
@@ -162,7 +162,7 @@ struct GatheredLine: ~Copyable {
                 queue.pointee.keys.noteWrite(command.hash, slot: request.slot)
             }
             texts[member].end()
-            forwarder.assign(request, texts[member].bytes, to: member, queue)
+            forwarder.assign(request, texts[member].bytes, to: member, queue, &responder)
         }
         queue.pointee.keys.endLine(isIdle: queue.pointee.isDrained)
     }

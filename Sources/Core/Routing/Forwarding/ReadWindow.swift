@@ -247,21 +247,21 @@ struct ReadWindow: Sendable {
 extension ClusterRouter {
     /// Sizes the read window for an event loop whose share of the node's memory is `memoryBytes`.
     public mutating func sizeReadWindow(memoryBytes: Int) {
-        forwarder.reads = ReadWindow(memoryBytes: memoryBytes)
+        responder.readWindow = ReadWindow(memoryBytes: memoryBytes)
     }
 
     /// Shrinks the empty buffers of reply queues and links that a burst of requests has grown.
     public mutating func releaseIdleBuffers() {
-        forwarder.replies.releaseIdleBuffers()
+        responder.replies.releaseIdleBuffers()
         forwarder.links.releaseIdleBuffers()
     }
 
     /// Returns true if a connection may forward a read of one key, and otherwise pauses it.
     @inline(__always)
     mutating func admitsRead(of connection: ConnectionNumber) -> Bool {
-        guard let queue = replies.connections.find(connection) else { return true }
-        if forwarder.reads.admit(queue, heldBytes: replies.connections.heldBytes) { return true }
-        forwarder.pause(queue, for: .window)
+        guard let queue = responder.replies.connections.find(connection) else { return true }
+        if responder.readWindow.admit(queue, heldBytes: responder.replies.connections.heldBytes) { return true }
+        responder.pause(queue, for: .window)
         return false
     }
 }

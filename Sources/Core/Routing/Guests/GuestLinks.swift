@@ -49,16 +49,43 @@ struct GuestLinks {
     var encodedTable: [UInt8]?
 
     var leaseLinks: [ConnectionNumber] { links.filter(\.value.pass.isLeaseLink).keys.sorted() }
+
+    /// Tells the guests that this node has a new table.
+    mutating func announceTable(epoch: UInt64, _ responder: inout Responder) {
+        encodedTable = nil
+        for link in leaseLinks { responder.send(PeerFrame(.table, epoch: epoch), [], toGuest: link) }
+    }
+
+    /// Replaces this node's hot keys, and tells the guests if they have changed.
+    mutating func announce(
+        hotKeys: [[UInt8]], of node: NodeID, epoch: UInt64, _ responder: inout Responder
+    ) {
+        guard hotKeys != self.hotKeys else { return }
+        self.hotKeys = hotKeys
+        for link in leaseLinks { announceHotKeys(over: link, of: node, epoch: epoch, &responder) }
+    }
+
+    fileprivate func announceHotKeys(
+        over connection: ConnectionNumber, of node: NodeID, epoch: UInt64,
+        _ responder: inout Responder
+    ) {
+        guard let link = links[connection] else { return }
+        let keys = hotKeys.filter(link.pass.allowsCopy).map {
+            CoherenceMessage.HotKey(hash: KeyHash(of: $0.span.bytes), holders: [link.guest])
+        }
+        let message = CoherenceMessage(sender: node, body: .hotKeys(keys))
+        responder.send(PeerFrame(.coherence, epoch: epoch), message.protobuf, toGuest: connection)
+    }
 }
 
 extension ClusterRouter {
     /// True if this event loop serves a link from a guest.
-    public var hasGuests: Bool { !forwarder.guests.links.isEmpty }
+    public var hasGuests: Bool { !guests.links.isEmpty }
 
     /// Makes an incoming link a guest's, after its welcome has been sent.
     public mutating func admit(_ guest: NodeID, _ pass: GuestPass, over link: ConnectionNumber) {
-        forwarder.guests.links[link] = GuestLinks.Link(guest: guest, pass: pass)
-        if pass.isLeaseLink { forwarder.announceHotKeys(over: link) }
+        guests.links[link] = GuestLinks.Link(guest: guest, pass: pass)
+        if pass.isLeaseLink { guests.announceHotKeys(over: link, of: forwarder.id, epoch: epoch, &responder) }
     }
 
     /// Returns true if the rest of a guest's request must be skipped, to bound its reply's memory.
@@ -69,7 +96,7 @@ extension ClusterRouter {
     /// Tells the holders of recalled sessions to drop their copies.
     public mutating func recall(_ sessions: [(holder: NodeID, session: UInt64)]) {
         for (holder, session) in sessions {
-            forwarder.sendMessage(.recall(session: session), to: holder, of: session, host)
+            forwarder.sendMessage(.recall(session: session), to: holder, of: session, host, &responder)
         }
     }
 
@@ -89,7 +116,7 @@ extension ClusterRouter {
         case .forgotten(let session):
             guard host.useSessions({ $0.link(of: session, guest) }) == link else { break }
             deferred.noteForgotten(session, by: guest, at: now.instant)
-        case .fetch(let fetch) where !forwarder.guests.hotKeys.contains(fetch.key):
+        case .fetch(let fetch) where !guests.hotKeys.contains(fetch.key):
             return .copy(.init(number: fetch.number, session: fetch.session, key: fetch.key))
         case .heat(let heat): host.notify(.guest(.heat(heat)))
         case .account(let account): host.notify(.guest(.load(account.load, of: guest)))
@@ -106,7 +133,7 @@ extension ClusterRouter {
         let time = now.instant
         let end = host.lease.end
         let connection = ConnectionNumber(bits: link.connection)
-        guard time < end, forwarder.guests.links[connection]?.admitRenewal(at: time) == true else {
+        guard time < end, guests.links[connection]?.admitRenewal(at: time) == true else {
             return nil
         }
         let none = CoherenceMessage.Body.lease(.init(grant: .none, echo: renewal.clock))
@@ -120,14 +147,14 @@ extension ClusterRouter {
     mutating func sendTable(
         after epoch: UInt64, over connection: ConnectionNumber, into output: inout ByteWriter
     ) throws(PeerFrameError) {
-        guard forwarder.guests.links[connection] != nil else { throw .unasked }
+        guard guests.links[connection] != nil else { throw .unasked }
         guard let table = forwarder.table, epoch > 0 || now.instant < host.lease.end else {
             return PeerFrame(.table, epoch: 0).encode(into: &output)
         }
-        guard forwarder.guests.links[connection]?.admitTable(table.epoch, at: now.instant) == true
+        guard guests.links[connection]?.admitTable(table.epoch, at: now.instant) == true
         else { return }
-        let bytes = forwarder.guests.encodedTable ?? table.topology.protobuf
-        forwarder.guests.encodedTable = bytes
+        let bytes = guests.encodedTable ?? table.topology.protobuf
+        guests.encodedTable = bytes
         PeerFrame(.table, epoch: table.epoch).encode(with: bytes, into: &output)
     }
 }
@@ -135,43 +162,24 @@ extension ClusterRouter {
 extension Forwarder {
     /// Sends a message to the holder of a session, be it a member or a guest.
     mutating func sendMessage(
-        _ body: CoherenceMessage.Body, to holder: NodeID, of session: UInt64, _ host: any RouterHost
+        _ body: CoherenceMessage.Body, to holder: NodeID, of session: UInt64, _ host: any RouterHost, _ responder: inout Responder
     ) {
         guard let link = host.useSessions({ $0.link(of: session, holder) }) else {
-            return sendMessage(body, to: holder)
+            return sendMessage(body, to: holder, &responder.effects)
         }
         let message = CoherenceMessage(sender: id, body: body).protobuf
         let connection = ConnectionNumber(bits: link.connection)
         guard link.loop == host.loop else {
             return host.notify(.mail(.forGuest(message, connection), loop: link.loop))
         }
-        send(.coherence, message, toGuest: connection)
+        responder.send(PeerFrame(.coherence, epoch: epoch), message, toGuest: connection)
     }
+}
 
+extension Responder {
     /// Sends a frame to a guest, or drops it if the link is closed or full.
-    mutating func send(_ kind: PeerFrame.Kind, _ payload: [UInt8], toGuest link: ConnectionNumber) {
+    mutating func send(_ frame: PeerFrame, _ payload: [UInt8], toGuest link: ConnectionNumber) {
         guard replies.byteCount(of: link) < GuestLinks.unreadLimit else { return }
-        replies.append(PeerFrame(kind, epoch: epoch), payload, to: link)
-    }
-
-    mutating func announceTable() {
-        guests.encodedTable = nil
-        for link in guests.leaseLinks { send(.table, [], toGuest: link) }
-    }
-
-    /// Replaces this node's hot keys, and tells the guests if they have changed.
-    mutating func announce(hotKeys: [[UInt8]]) {
-        guard hotKeys != guests.hotKeys else { return }
-        guests.hotKeys = hotKeys
-        for link in guests.leaseLinks { announceHotKeys(over: link) }
-    }
-
-    fileprivate mutating func announceHotKeys(over connection: ConnectionNumber) {
-        guard let link = guests.links[connection] else { return }
-        let keys = guests.hotKeys.filter(link.pass.allowsCopy).map {
-            CoherenceMessage.HotKey(hash: KeyHash(of: $0.span.bytes), holders: [link.guest])
-        }
-        let message = CoherenceMessage(sender: id, body: .hotKeys(keys))
-        send(.coherence, message.protobuf, toGuest: connection)
+        replies.append(frame, payload, to: link)
     }
 }

@@ -88,7 +88,7 @@ extension ClusterRouter {
     /// `afterStall` is true if the event loop found the hang-up at the end of its own stall.
     public mutating func hangUp(_ connection: RoutedConnection, afterStall: Bool = false) -> Bool {
         let isLate = afterStall || connection.hasWaitedLong(at: host.now)
-        return connection.queue.map { outages.hangUp($0, isLate: isLate, &forwarder) } ?? isLate
+        return connection.queue.map { outages.hangUp($0, isLate: isLate, &forwarder, &responder) } ?? isLate
     }
 }
 
@@ -100,32 +100,32 @@ extension LoopOutages {
     ///
     /// - Returns: True if `isLate` is true or a value has been on its way for that long.
     mutating func hangUp(
-        _ connection: ConnectionNumber, isLate: Bool, _ forwarder: inout Forwarder
+        _ connection: ConnectionNumber, isLate: Bool, _ forwarder: inout Forwarder, _ responder: inout Responder
     ) -> Bool {
-        guard let queue = forwarder.replies.connections.find(connection), !queue.pointee.isPeer,
+        guard let queue = responder.replies.connections.find(connection), !queue.pointee.isPeer,
             queue.pointee.waitingCount > 0
         else { return isLate }
         guard !queue.pointee.hasGivenUp else { return true }
         let now = forwarder.now
-        let sent = forwarder.values(of: connection)
+        let sent = forwarder.values(of: connection, responder)
         let hasGivenUp =
             isLate || sent.contains { now - $0.began >= StallWatch.timeout }
         let outageStart = now - Self.ownerlessWait
-        let isInOutage = forwarder.waits.parked[.owner].contains {
+        let isInOutage = responder.waits.parked[.owner].contains {
             $0.request.connection == connection && $0.answer != nil
                 && $0.request.beganAt <= outageStart
         }
         if hasGivenUp || isInOutage {
-            forwarder.waits.parked.giveUpWrites(of: connection, at: now)
+            responder.waits.parked.giveUpWrites(of: connection, at: now)
         }
-        if forwarder.hasChosenWrite(of: connection, since: outageStart) {
+        if forwarder.hasChosenWrite(of: connection, since: outageStart, responder) {
             queue.pointee.abandoned = .chosen
         }
         guard hasGivenUp else { return false }
         queue.pointee.abandoned = .all
         for value in sent {
             guard let key = forwarder.parser.replacedKey(of: value.line) else { continue }
-            deletes.oweAndSend(key, since: value.end, &forwarder)
+            deletes.oweAndSend(key, since: value.end, &forwarder, &responder)
         }
         return true
     }
@@ -135,13 +135,13 @@ extension Forwarder {
     /// Returns true if a connection's write of a chosen key has been on its way since `time`.
     ///
     /// A `noreply` write does not count, because its client has not been waiting for it.
-    fileprivate func hasChosenWrite(of connection: ConnectionNumber, since time: Instant) -> Bool {
+    fileprivate func hasChosenWrite(of connection: ConnectionNumber, since time: Instant, _ responder: borrowing Responder) -> Bool {
         guard faults.hasBackups else { return false }
         func isWaiting(_ request: PendingRequest) -> Bool {
             request.connection == connection && request.isChosen && request.failure == .error
                 && request.beganAt <= time
         }
-        var isFound = waits.parked[.owner].contains { isWaiting($0.request) }
+        var isFound = responder.waits.parked[.owner].contains { isWaiting($0.request) }
         for case let link? in links.places {
             link.pointee.state.open?.pointee.forEach { isFound = isFound || isWaiting($0) }
         }
@@ -151,13 +151,13 @@ extension Forwarder {
     /// Returns the command lines of a connection's values that are in flight or about to be sent.
     ///
     /// `end` is the latest time at which a value can be stored.
-    fileprivate func values(of connection: ConnectionNumber) -> [(
+    fileprivate func values(of connection: ConnectionNumber, _ responder: borrowing Responder) -> [(
         line: [UInt8], began: Instant, end: Instant
     )] {
         func isValue(_ request: PendingRequest) -> Bool {
             request.connection == connection && request.verb.hasDataBlock && !request.isChosen
         }
-        var found = waits.parked.all.filter { $0.link != nil && isValue($0.request) }
+        var found = responder.waits.parked.all.filter { $0.link != nil && isValue($0.request) }
             .map {
                 (
                     $0.text, $0.request.beganAt,

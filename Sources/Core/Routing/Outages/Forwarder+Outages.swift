@@ -6,12 +6,12 @@ extension Forwarder {
     @inline(never) @discardableResult
     mutating func holdOrFail(
         _ request: PendingRequest, _ text: UnsafeRawBufferPointer, failedOn link: Int,
-        isWhole: Bool = true
+        isWhole: Bool = true, _ responder: inout Responder
     ) -> Bool {
         let isHeld =
             (request.isChosen || faults.answersSoftly && request.failure.mayBeSoft)
-            && keepForRetry(request, Array(text), epoch: 0, failedOn: link, isWhole: isWhole)
-        if !isHeld { fail(request, isKnown: true) }
+            && keepForRetry(request, Array(text), epoch: 0, failedOn: link, isWhole: isWhole, &responder)
+        if !isHeld { responder.fail(request, isKnown: true) }
         return isHeld
     }
 
@@ -29,28 +29,28 @@ extension Forwarder {
     }
 
     /// Handles a request that was sent and will get no reply.
-    mutating func lose(_ request: PendingRequest, on link: UnsafeMutablePointer<Link>) {
+    mutating func lose(_ request: PendingRequest, on link: UnsafeMutablePointer<Link>, _ responder: inout Responder) {
         guard request.line != PendingRequest.owedDelete else {
             return faults.deleteResults.append((request.slot, nil))
         }
-        if request.waitsForOwner(faults) { return lose(chosen: request, on: link) }
+        if request.waitsForOwner(faults) { return lose(chosen: request, on: link, &responder) }
         guard let write = link.pointee.doubt(request, parser),
-            faults.admitsWrite(isNew: false, at: now), park(write)
-        else { return fail(request, isKnown: false) }
+            faults.admitsWrite(isNew: false, at: now), responder.park(write)
+        else { return responder.fail(request, isKnown: false) }
     }
 
     /// Handles the frame that ends a write or an owed delete, or returns false if it is ordinary.
     @inline(never)
     mutating func endWrite(
         _ request: PendingRequest, _ frame: PeerFrame, _ payload: UnsafeRawBufferPointer,
-        _ link: Int
+        _ link: Int, _ responder: inout Responder
     ) -> Bool {
         let isSoft = faults.answersSoftly && !request.waitsForOwner(faults)
         switch links[link]?.pointee.endWrite(request, frame, payload, parser, isSoft: isSoft) {
         case .ordinary, nil: return false
         case .owedDelete(let epoch): faults.deleteResults.append((request.slot, epoch))
         case .refused(let text, let isWhole):
-            _ = text.withUnsafeBytes { holdOrFail(request, $0, failedOn: link, isWhole: isWhole) }
+            _ = text.withUnsafeBytes { holdOrFail(request, $0, failedOn: link, isWhole: isWhole, &responder) }
         }
         return true
     }

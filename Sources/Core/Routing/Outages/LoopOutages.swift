@@ -40,14 +40,14 @@ struct LoopOutages {
         deletes = OwedDeletes(host)
     }
 
-    /// Returns true if ``step(_:)`` has work, now or later.
-    func isBusy(_ forwarder: borrowing Forwarder) -> Bool {
-        !deletes.isEmpty || forwarder.waits.parked.reasons[.delete]
+    /// Returns true if ``step(_:_:)`` has work, now or later.
+    func isBusy(_ responder: borrowing Responder) -> Bool {
+        !deletes.isEmpty || responder.waits.parked.reasons[.delete]
     }
 
-    /// Returns the time by which ``step(_:)`` must be called.
-    func nextDeadline(_ forwarder: borrowing Forwarder) -> Instant {
-        isBusy(forwarder) ? deletes.nextDeadline(after: forwarder.now) : .distantFuture
+    /// Returns the time by which ``step(_:_:)`` must be called.
+    func nextDeadline(_ responder: borrowing Responder) -> Instant {
+        isBusy(responder) ? deletes.nextDeadline(after: responder.now) : .distantFuture
     }
 
     /// Returns true if commands on a key must wait for an owed delete.
@@ -77,49 +77,49 @@ struct LoopOutages {
     // MARK: Writes that were not executed
 
     /// Resends the retries that are due, unless they get a soft answer or must wait for a delete.
-    mutating func resend(_ forwarder: inout Forwarder) {
-        for retry in forwarder.takeDueRetries() where !intercept(retry, &forwarder) {
-            forwarder.resend(retry)
+    mutating func resend(_ forwarder: inout Forwarder, _ responder: inout Responder) {
+        for retry in forwarder.takeDueRetries(&responder) where !intercept(retry, &forwarder, &responder) {
+            forwarder.resend(retry, &responder)
         }
     }
 
-    private mutating func intercept(_ retry: ParkedCommand, _ forwarder: inout Forwarder) -> Bool {
+    private mutating func intercept(_ retry: ParkedCommand, _ forwarder: inout Forwarder, _ responder: inout Responder) -> Bool {
         let request = retry.request
-        guard request.failure.isOfChange || request.isChosen, forwarder.isWanted(retry) else {
+        guard request.failure.isOfChange || request.isChosen, responder.isWanted(retry) else {
             return false
         }
-        let queue = forwarder.replies.connections.find(request.connection)
+        let queue = responder.replies.connections.find(request.connection)
         let hasGivenUp = queue?.pointee.hasGivenUp == true
         if request.isChosen, request.verb.hasDataBlock || request.isRepeat,
             queue?.pointee.abandoned != Abandonment.none
         {
-            forwarder.fail(request, isKnown: true)
+            responder.fail(request, isKnown: true)
             return true
         }
         // A reply that has begun cannot become an early answer.
         let isLate =
             retry.isGivenUp ? queue?.pointee.hasBegun(request.slot) == true : retry.isOverdue
         if isLate, !hasGivenUp, retry.answer?.late != nil, retry.answer?.isAdd == false,
-            forwarder.waits.parked[.delete].count < WaitReason.owner.limit.count
+            responder.waits.parked[.delete].count < WaitReason.owner.limit.count
         {
             var write = ParkedCommand(request, [], for: .delete)
             write.answer = retry.answer
-            return forwarder.park(write)
+            return responder.park(write)
         }
         if retry.isGivenUp || hasGivenUp {
             if let answer = retry.answer {
-                answerEarly(request, answer, &forwarder)
+                answerEarly(request, answer, forwarder, &responder)
                 return true
             }
             if request.verb.hasDataBlock {
-                forwarder.fail(request, isKnown: true)
+                responder.fail(request, isKnown: true)
                 return true
             }
         }
         if isReopening || host.owesDeletes && host.useOutageLedger({ $0.contains(request.hash) }) {
-            let link = retry.answer.flatMap { forwarder.findLink(toOwnerOf: $0.key.span.bytes) }
-            if !forwarder.keepForRetry(request, retry.text, epoch: 0, failedOn: link) {
-                forwarder.fail(request, isKnown: true)
+            let link = retry.answer.flatMap { forwarder.findLink(toOwnerOf: $0.key.span.bytes, &responder.effects) }
+            if !forwarder.keepForRetry(request, retry.text, epoch: 0, failedOn: link, &responder) {
+                responder.fail(request, isKnown: true)
             }
             return true
         }
@@ -128,7 +128,7 @@ struct LoopOutages {
 
     /// Answers a write that no node has executed.
     private mutating func answerEarly(
-        _ request: PendingRequest, _ answer: SoftAnswer, _ forwarder: inout Forwarder
+        _ request: PendingRequest, _ answer: SoftAnswer, _ forwarder: borrowing Forwarder, _ responder: inout Responder
     ) {
         guard
             answer.isAdd
@@ -137,24 +137,24 @@ struct LoopOutages {
                     forwarder),
             let text = answer.early,
             host.useOutageLedger({ $0.admitEarlyAnswer() })
-        else { return forwarder.fail(request, isKnown: true) }
-        reply(to: request, with: text, as: .refused, &forwarder)
+        else { return responder.fail(request, isKnown: true) }
+        reply(to: request, with: text, as: .refused, &responder)
     }
 
     private func reply(
         to request: PendingRequest, with text: [UInt8], as result: FinishedRequest.Result,
-        _ forwarder: inout Forwarder
+        _ responder: inout Responder
     ) {
-        forwarder.effects.append(.finished(FinishedRequest(request, result, at: forwarder.now)))
-        text.withUnsafeBytes { forwarder.complete(request, with: $0, isSoft: true) }
+        responder.effects.append(.finished(FinishedRequest(request, result, at: responder.now)))
+        text.withUnsafeBytes { responder.complete(request, with: $0, isSoft: true) }
     }
 
     /// Turns the waiting writes of a closed connection into owed deletes.
-    mutating func disconnect(_ connection: ConnectionNumber, _ forwarder: inout Forwarder) {
-        _ = hangUp(connection, isLate: false, &forwarder)
-        let retries = forwarder.waits.parked.take(.owner) { $0.request.connection == connection }
+    mutating func disconnect(_ connection: ConnectionNumber, _ forwarder: inout Forwarder, _ responder: inout Responder) {
+        _ = hangUp(connection, isLate: false, &forwarder, &responder)
+        let retries = responder.waits.parked.take(.owner) { $0.request.connection == connection }
         // An earlier write of the connection may still wait on this node.
-        let isAlone = forwarder.replies.connections.find(connection)?.pointee.waitingCount == 1
+        let isAlone = responder.replies.connections.find(connection)?.pointee.waitingCount == 1
         let least = isAlone ? forwarder.now : forwarder.now + PendingRequest.timeout
         for retry in retries {
             guard let answer = retry.answer, !answer.isAdd else { continue }
@@ -167,17 +167,17 @@ struct LoopOutages {
     // MARK: Writes that wait for a delete
 
     /// Delivers owed deletes, and answers the writes that have waited for them.
-    mutating func step(_ forwarder: inout Forwarder) {
+    mutating func step(_ forwarder: inout Forwarder, _ responder: inout Responder) {
         // Record new deletes first, so that an earlier delete of the key cannot settle them.
-        let writes = forwarder.waits.parked[.delete].compactMap { owe(for: $0, &forwarder) }
+        let writes = responder.waits.parked[.delete].compactMap { owe(for: $0, &forwarder, &responder) }
         let settled = deletes.takeResults(&forwarder)
-        let waiting = writes.compactMap { review($0, settled, &forwarder) }
-        forwarder.waits.parked.replace(.delete, with: waiting)
-        deletes.send(&forwarder)
+        let waiting = writes.compactMap { review($0, settled, forwarder, &responder) }
+        responder.waits.parked.replace(.delete, with: waiting)
+        deletes.send(&forwarder, &responder)
     }
 
     /// Records the delete that a write waits for; returns nil if the write has been answered.
-    private mutating func owe(for write: ParkedCommand, _ forwarder: inout Forwarder)
+    private mutating func owe(for write: ParkedCommand, _ forwarder: inout Forwarder, _ responder: inout Responder)
         -> ParkedCommand?
     {
         guard write.stage == .new else { return write }
@@ -188,7 +188,7 @@ struct LoopOutages {
             deletes.owe(answer.key, answer.target, since: since, forwarder),
             answer.late != nil
         else {
-            forwarder.fail(write.request, isKnown: write.sent == nil)
+            responder.fail(write.request, isKnown: write.sent == nil)
             return nil
         }
         var write = write
@@ -200,7 +200,7 @@ struct LoopOutages {
     /// Answers a write if its outcome is decided, or else returns it.
     private func review(
         _ write: ParkedCommand, _ settled: [[UInt8]: OwedDeletes.Ownership],
-        _ forwarder: inout Forwarder
+        _ forwarder: borrowing Forwarder, _ responder: inout Responder
     ) -> ParkedCommand? {
         var write = write
         var isUnknown = false
@@ -212,7 +212,7 @@ struct LoopOutages {
         }
         guard write.stage == .deleted, !isUnknown, let text = write.answer?.late else {
             if write.stage == .owed && now < write.end { return write }
-            forwarder.fail(request, isKnown: false)
+            responder.fail(request, isKnown: false)
             return nil
         }
         // Wait until the write can no longer be executed, in case its old owner comes back.
@@ -220,7 +220,7 @@ struct LoopOutages {
             return write
         }
         host.useOutageLedger { $0.lateAnswers += 1 }
-        reply(to: request, with: text, as: .silent, &forwarder)
+        reply(to: request, with: text, as: .silent, &responder)
         return nil
     }
 }

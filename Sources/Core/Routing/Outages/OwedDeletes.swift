@@ -82,7 +82,7 @@ struct OwedDeletes {
             .sorted { $0.key.lexicographicallyPrecedes($1.key) }
     }
 
-    /// Returns the time by which ``send(_:)`` must be called again.
+    /// Returns the time by which ``send(_:_:)`` must be called again.
     func nextDeadline(after now: Instant) -> Instant {
         now + (pass.isEmpty ? Self.passInterval : .milliseconds(1))
     }
@@ -109,11 +109,11 @@ struct OwedDeletes {
     /// Records a delete, and sends it behind its write even if the owner is silent.
     ///
     /// A stalled owner then executes both together, and no reader sees the value for long.
-    mutating func oweAndSend(_ key: [UInt8], since: Instant, _ forwarder: inout Forwarder) {
+    mutating func oweAndSend(_ key: [UInt8], since: Instant, _ forwarder: inout Forwarder, _ responder: inout Responder) {
         let isNew = debts[key] == nil
         // The ledger counts an overflow; there is no client left to tell.
         guard owe(key, .any, since: since, forwarder), isNew, sent.count < Self.sentLimit,
-            send(key, evenIfSilent: true, &forwarder)
+            send(key, evenIfSilent: true, &forwarder, &responder)
         else { return }
         nextPass.removeLast()
     }
@@ -132,7 +132,7 @@ struct OwedDeletes {
     // MARK: Delivering
 
     /// Sends the next deletes whose owners can be reached.
-    mutating func send(_ forwarder: inout Forwarder) {
+    mutating func send(_ forwarder: inout Forwarder, _ responder: inout Responder) {
         if pass.isEmpty && forwarder.now >= passDue {
             pass = nextPass.reversed()
             nextPass = []
@@ -140,17 +140,16 @@ struct OwedDeletes {
         guard !pass.isEmpty else { return }
         for _ in 0..<min(Self.stepLimit, Self.sentLimit - sent.count) {
             guard let key = pass.popLast() else { break }
-            if !send(key, &forwarder) { nextPass.append(key) }
+            if !send(key, &forwarder, &responder) { nextPass.append(key) }
         }
         passDue = forwarder.now + Self.passInterval
     }
 
     private mutating func send(
-        _ key: [UInt8], evenIfSilent: Bool = false, _ forwarder: inout Forwarder
+        _ key: [UInt8], evenIfSilent: Bool = false, _ forwarder: inout Forwarder, _ responder: inout Responder
     ) -> Bool {
-        guard
-            let link = forwarder.findLink(toOwnerOf: key.span.bytes).flatMap({ forwarder.links[$0] }
-            ),
+        guard let number = forwarder.findLink(toOwnerOf: key.span.bytes, &responder.effects),
+            let link = forwarder.links[number],
             link.pointee.takesRequests || evenIfSilent && link.pointee.hold == nil,
             let open = link.pointee.state.open, let debt = debts[key],
             let ownership = Self.ownership(of: key, forwarder)
@@ -159,7 +158,7 @@ struct OwedDeletes {
             PeerCommand(.metaDelete, KeyHash(of: key.span.bytes), .silent), of: .nobody,
             slot: nextNumber, isUnordered: false, at: forwarder.now)
         request.line = PendingRequest.owedDelete
-        Self.text(key, debt, forwarder).withUnsafeBytes {
+        Self.text(key, debt, responder).withUnsafeBytes {
             forwarder.issue(request, $0, over: link, open)
         }
         // The statistic counts only clients' requests.
@@ -172,7 +171,7 @@ struct OwedDeletes {
     }
 
     private static func text(
-        _ key: [UInt8], _ debt: Debt, _ forwarder: borrowing Forwarder
+        _ key: [UInt8], _ debt: Debt, _ responder: borrowing Responder
     ) -> [UInt8] {
         var text = ByteWriter(capacity: 2 * key.count + 16)
         text.append("md ")
@@ -189,10 +188,10 @@ struct OwedDeletes {
         case .any: break
         }
         // The owner's clock may run up to 2 % faster or slower.
-        let age = ((forwarder.now - debt.since) / 103 * 100).wholeMilliseconds
+        let age = ((responder.now - debt.since) / 103 * 100).wholeMilliseconds
         if age > 0 {
             text.append(text: " Y\(age)")
-            let isAwaited = forwarder.waits.parked[.delete].contains { $0.answer?.key == key }
+            let isAwaited = responder.waits.parked[.delete].contains { $0.answer?.key == key }
             if isAwaited { text.append(" W") }
         }
         text.append("\r\n")

@@ -75,12 +75,12 @@ struct SlowReply: Sendable {
 extension Forwarder {
     /// Sends the early bytes that are due for the writes that wait for a lost or silent owner.
     @inline(never)
-    mutating func continueSlowReplies() {
+    mutating func continueSlowReplies(_ responder: inout Responder) {
         guard now >= faults.nextSlowCheck else { return }
         faults.nextSlowCheck = now + LinkWatch.checkInterval / 2
         // A write that was not sent is answered after 0.4 s, and only a delete waits longer.
-        var writes = waits.parked[.delete].map { (request: $0.request, isLost: true) }
-        writes += waits.parked[.owner].filter { $0.request.verb == .delete && $0.answer != nil }
+        var writes = responder.waits.parked[.delete].map { (request: $0.request, isLost: true) }
+        writes += responder.waits.parked[.owner].filter { $0.request.verb == .delete && $0.answer != nil }
             .map { ($0.request, false) }
         for case let link? in links.places {
             guard let open = link.pointee.state.open, open.pointee.watch.isSilent else { continue }
@@ -89,7 +89,7 @@ extension Forwarder {
         }
         let doubtful = faults.hasBackups ? doubtfulWrites() : []
         if faults.hasBackups {
-            writes += chosenWrites().map {
+            writes += chosenWrites(responder).map {
                 ($0, now - $0.beganAt >= Outage.deleteWait)
             }
         }
@@ -101,10 +101,10 @@ extension Forwarder {
                 case .delete where isLost: .notFound
                 default: nil
                 }
-            guard let queue = replies.connections.find(request.connection),
+            guard let queue = responder.replies.connections.find(request.connection),
                 queue.pointee.continueSlowReply(to: request, word: word, at: now)
             else { continue }
-            replies.markDirty(queue)
+            responder.replies.markDirty(queue)
         }
     }
 
@@ -132,12 +132,12 @@ extension Forwarder {
     }
 
     /// Returns the writes of chosen keys that have long waited for an owner or its backup node.
-    private func chosenWrites() -> [PendingRequest] {
+    private func chosenWrites(_ responder: borrowing Responder) -> [PendingRequest] {
         let time = now - Outage.writeWait
-        var writes = waits.replies.requests {
+        var writes = responder.waits.replies.requests {
             $0.needs[.backup] && $0.request?.beganAt ?? now <= time
         }
-        writes += waits.parked[.owner].map(\.request)
+        writes += responder.waits.parked[.owner].map(\.request)
         for number in links.active {
             links[number]?.pointee.state.open?.pointee.forEach {
                 if $0.beganAt <= time { writes.append($0) }

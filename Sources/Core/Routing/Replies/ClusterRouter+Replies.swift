@@ -26,9 +26,9 @@ extension ClusterRouter {
     @usableFromInline
     mutating func openQueue(_ connection: inout RoutedConnection) -> ConnectionNumber {
         activate()
-        let queue = replies.connect(connection.client, isPeer: connection.isPeer)
+        let queue = responder.replies.connect(connection.client, isPeer: connection.isPeer)
         if connection.takesPartialReplies {
-            replies.connections.find(queue)?.pointee.slowReply = .waiting
+            responder.replies.connections.find(queue)?.pointee.slowReply = .waiting
         }
         connection.queue = queue
         return queue
@@ -50,7 +50,7 @@ extension ClusterRouter {
     public mutating func release(
         _ reply: inout ReplyBuffer, of connection: RoutedConnection
     ) -> ReplyDelivery {
-        guard let queue = connection.queue, replies.hasOutstanding(queue) else { return .send }
+        guard let queue = connection.queue, responder.replies.hasOutstanding(queue) else { return .send }
         return enqueue(&reply, of: queue)
     }
 
@@ -59,14 +59,14 @@ extension ClusterRouter {
         -> ReplyDelivery
     {
         holdBack(&reply, of: connection)
-        let queue = replies.connections.find(connection)
-        queue?.pointee.pauseIfFull(&forwarder.effects)
+        let queue = responder.replies.connections.find(connection)
+        queue?.pointee.pauseIfFull(&responder.effects)
         return .queued(isFull: queue?.pointee.isFull == true)
     }
 
     /// Moves `reply` into the connection's queue, behind the replies that are still pending.
     public mutating func holdBack(_ reply: inout ReplyBuffer, of connection: ConnectionNumber) {
-        if reply.count > 0 { forwarder.replies.append(&reply, to: connection, host) }
+        if reply.count > 0 { responder.replies.append(&reply, to: connection, host) }
     }
 
     /// Makes the connection's next reply slot produce the response to a binary request.
@@ -75,8 +75,8 @@ extension ClusterRouter {
         behind reply: inout ReplyBuffer
     ) {
         holdBack(&reply, of: connection)
-        replies.review(connection)
-        replies.awaitResponse(AwaitedResponse(head, key: key), of: connection)
+        responder.replies.review(connection)
+        responder.replies.awaitResponse(AwaitedResponse(head, key: key), of: connection)
     }
 
     /// Lets large replies from other nodes go to their clients without being copied to a queue.
@@ -85,43 +85,43 @@ extension ClusterRouter {
     public mutating func sendLargeReplies(
         by send: @escaping (UnsafeRawBufferPointer, _ client: UInt) -> Int
     ) {
-        replies.sendAtOnce = send
+        responder.replies.sendAtOnce = send
     }
 
     // MARK: Reply queues
 
     /// Returns the caller's identifier for a connection, or nil if it is closed.
-    public func client(of connection: ConnectionNumber) -> UInt? { replies.client(of: connection) }
+    public func client(of connection: ConnectionNumber) -> UInt? { responder.replies.client(of: connection) }
 
     /// Returns true if a new reply must go through the connection's queue instead of to its socket.
     public func hasOutstanding(_ connection: ConnectionNumber) -> Bool {
-        replies.hasOutstanding(connection)
+        responder.replies.hasOutstanding(connection)
     }
 
     /// Returns the number of bytes queued for a connection.
     public func byteCount(of connection: ConnectionNumber) -> Int {
-        replies.byteCount(of: connection)
+        responder.replies.byteCount(of: connection)
     }
 
     /// Returns how many more reads a connection may forward.
     public func readRoom(of connection: ConnectionNumber) -> Int {
-        replies.readRoom(of: connection)
+        responder.replies.readRoom(of: connection)
     }
 
     /// Asks for a `reply` effect for a connection before the current iteration ends.
-    public mutating func review(_ connection: ConnectionNumber) { replies.review(connection) }
+    public mutating func review(_ connection: ConnectionNumber) { responder.replies.review(connection) }
 
     /// Returns the state of a connection's queue, and resumes the connection if it has drained.
     public mutating func progress(of connection: ConnectionNumber) -> ReplyProgress {
         reviewPauses(of: connection)
-        return replies.progress(of: connection)
+        return responder.replies.progress(of: connection)
     }
 
     /// Appends up to a megabyte of a connection's ready replies to `output`.
     public mutating func takeReplies(
         of connection: ConnectionNumber, into output: inout ByteWriter
     ) -> ReplyProgress {
-        let progress = replies.takeReplies(of: connection, into: &output)
+        let progress = responder.replies.takeReplies(of: connection, into: &output)
         reviewPauses(of: connection)
         return progress
     }
@@ -132,11 +132,11 @@ extension ClusterRouter {
     ///
     /// The replies that are ready in their queues may still be sent.
     @inlinable
-    public var cutConnections: [ConnectionNumber] { replies.cut }
+    public var cutConnections: [ConnectionNumber] { responder.replies.cut }
 
     /// True if there are ``cutConnections``.
     @inlinable
-    public var hasCutConnections: Bool { !replies.cut.isEmpty }
+    public var hasCutConnections: Bool { !responder.replies.cut.isEmpty }
 
     /// Cuts a connection whose `noreply` or quiet command has just failed.
     public mutating func cutOff(
@@ -144,8 +144,8 @@ extension ClusterRouter {
     ) {
         let number = queue(of: &connection)
         holdBack(&reply, of: number)
-        guard let queue = replies.connections.find(number) else { return }
-        replies.cut(queue, behind: queue.pointee.nextNumber - 1)
+        guard let queue = responder.replies.connections.find(number) else { return }
+        responder.replies.cut(queue, behind: queue.pointee.nextNumber - 1)
     }
 
     /// Answers a client's text or meta command for a key that no node can serve now.

@@ -17,7 +17,7 @@ struct LinkHold {
 
 extension Forwarder {
     /// Handles a signal that arrived on a link that this node has opened.
-    mutating func receive(_ signal: RestartSignal, over number: Int) throws(PeerFrameError) {
+    mutating func receive(_ signal: RestartSignal, over number: Int, _ responder: inout Responder) throws(PeerFrameError) {
         guard let link = links[number] else { return }
         links.activate(link)
         switch signal {
@@ -26,15 +26,15 @@ extension Forwarder {
         case .serving:
             // Any suspicion concerns the old process.
             links.mark(link.pointee.member.id, isSuspect: false, isHeard: true)
-            endHold(of: number)
+            endHold(of: number, &responder)
         case .noticed, .holding: throw .unasked
         }
     }
 
     /// Confirms a hold once the link is idle, and ends it if the successor is late.
-    mutating func reviewHold(of number: Int) {
+    mutating func reviewHold(of number: Int, _ responder: inout Responder) {
         guard let link = links[number], let hold = link.pointee.hold else { return }
-        guard now < hold.end, !link.pointee.isRetiring else { return endHold(of: number) }
+        guard now < hold.end, !link.pointee.isRetiring else { return endHold(of: number, &responder) }
         faults.isHolding = true
         let openings = link.pointee.openings
         guard link.pointee.state.open?.pointee.inFlight == 0, hold.toldAtOpening != openings else {
@@ -45,8 +45,8 @@ extension Forwarder {
     }
 
     /// Ends a hold and sends its requests, ahead of the commands of the clients that waited.
-    private mutating func endHold(of number: Int) {
+    private mutating func endHold(of number: Int, _ responder: inout Responder) {
         links[number]?.pointee.hold = nil
-        wake(.restart, on: number)
+        wake(.restart, on: number, &responder)
     }
 }

@@ -32,7 +32,7 @@ enum RestartSignal: UInt8, Sendable {
     }
 
     /// Sends the signal over a link that another node has opened.
-    func send(to connection: ConnectionNumber, _ forwarder: inout Forwarder) {
-        forwarder.replies.append(PeerFrame(.restart, epoch: 0), [rawValue], to: connection)
+    func send(to connection: ConnectionNumber, _ responder: inout Responder) {
+        responder.replies.append(PeerFrame(.restart, epoch: 0), [rawValue], to: connection)
     }
 }

@@ -52,21 +52,21 @@ public struct RouterRestart {
         restart.holding = router.restart.holding
         if stage == .retiring {
             restart.hasReadLeases = router.copies.renewalDue != nil
-            if router.host.loop == 0 { recallCopies(router.host, &router.forwarder) }
+            if router.host.loop == 0 { recallCopies(router.host, &router.forwarder, &router.responder) }
         }
         router.copies.isRestarting = stage != .serving
-        if stage == .serving { restart.resumePeers(&router.forwarder) }
+        if stage == .serving { restart.resumePeers(&router.responder) }
         router.restart = restart
     }
 
-    private static func recallCopies(_ host: any RouterHost, _ forwarder: inout Forwarder) {
+    private static func recallCopies(_ host: any RouterHost, _ forwarder: inout Forwarder, _ responder: inout Responder) {
         let now = host.now
         let recalled = host.useSessions(at: now) { sessions in
             sessions.stopLending()
             return sessions.recallAll(at: now)
         }
         for (holder, session) in recalled {
-            forwarder.sendMessage(.recall(session: session), to: holder, of: session, host)
+            forwarder.sendMessage(.recall(session: session), to: holder, of: session, host, &responder)
         }
     }
 
@@ -78,7 +78,7 @@ public struct RouterRestart {
     /// Handles a signal on a link that another node has opened.
     mutating func receive(
         _ payload: UnsafeRawBufferPointer, _ connection: ConnectionNumber,
-        _ forwarder: inout Forwarder
+        _ responder: inout Responder
     ) throws(PeerFrameError) {
         switch try RestartSignal(payload) {
         case .noticed:
@@ -86,44 +86,44 @@ public struct RouterRestart {
             if stage == .retiring { answered.insert(connection) }
         case .holding:
             if stage == .quiescing { answered.insert(connection) }
-            holding.removeAll { $0 == connection || forwarder.replies.client(of: $0) == nil }
+            holding.removeAll { $0 == connection || responder.replies.client(of: $0) == nil }
             holding.append(connection)
-            if stage == .serving || stage == .retiring { resumePeers(&forwarder) }
+            if stage == .serving || stage == .retiring { resumePeers(&responder) }
         case .notice, .hold, .serving: throw .unasked
         }
     }
 
-    private mutating func resumePeers(_ forwarder: inout Forwarder) {
-        for connection in holding { RestartSignal.serving.send(to: connection, &forwarder) }
+    private mutating func resumePeers(_ responder: inout Responder) {
+        for connection in holding { RestartSignal.serving.send(to: connection, &responder) }
         holding = []
     }
 
     /// Advances the current stage at the end of an iteration, and reports its end.
-    mutating func step(_ host: any RouterHost, _ forwarder: inout Forwarder) {
+    mutating func step(_ host: any RouterHost, _ forwarder: borrowing Forwarder, _ guests: GuestLinks, _ responder: inout Responder) {
         guard stage != .arriving || forwarder.table != nil else { return }
         let now = forwarder.now
-        let began = began ?? forwarder.now
+        let began = began ?? now
         self.began = began
-        guard hasEnded(after: now - began, host, &forwarder) else { return }
+        guard hasEnded(after: now - began, host, forwarder, guests, &responder) else { return }
         isBusy = false
         host.notify(.restartStageEnded(stage))
     }
 
     private mutating func hasEnded(
-        after time: Interval, _ host: any RouterHost, _ forwarder: inout Forwarder
+        after time: Interval, _ host: any RouterHost, _ forwarder: borrowing Forwarder, _ guests: GuestLinks, _ responder: inout Responder
     ) -> Bool {
         switch stage {
         case .retiring:
-            silent = Set(tell(.notice, &forwarder))
+            silent = Set(tell(.notice, &responder))
             let now = forwarder.now
             let hasCopies = host.useSessions(at: now) { $0.hasOpen(at: now) }
             return
-                (silent.allSatisfy { isExcused($0, after: time, forwarder) }
+                (silent.allSatisfy { isExcused($0, after: time, guests) }
                 || time >= Self.answerTimeout) && !hasCopies
                 && (!hasReadLeases || time >= Self.readLeaseTimeout)
         case .quiescing:
-            let awaited = tell(.hold, &forwarder).filter { !silent.contains($0) }
-            return awaited.allSatisfy { isExcused($0, after: time, forwarder) }
+            let awaited = tell(.hold, &responder).filter { !silent.contains($0) }
+            return awaited.allSatisfy { isExcused($0, after: time, guests) }
                 && host.allSatisfy { !$0.backups.source.hasUnconfirmedChanges }
                 || time >= Self.answerTimeout
         case .arriving:
@@ -136,18 +136,18 @@ public struct RouterRestart {
     }
 
     private func isExcused(
-        _ link: ConnectionNumber, after time: Interval, _ forwarder: borrowing Forwarder
+        _ link: ConnectionNumber, after time: Interval, _ guests: GuestLinks
     ) -> Bool {
-        time >= Self.guestTimeout && forwarder.guests.links[link] != nil
+        time >= Self.guestTimeout && guests.links[link] != nil
     }
 
     /// Sends a signal once on each link from another node, and returns those yet to answer.
     private mutating func tell(
-        _ signal: RestartSignal, _ forwarder: inout Forwarder
+        _ signal: RestartSignal, _ responder: inout Responder
     ) -> [ConnectionNumber] {
-        let peers = forwarder.replies.connections.queues.filter { $0.pointee.isPeer }
+        let peers = responder.replies.connections.queues.filter { $0.pointee.isPeer }
             .map { $0.pointee.number }
-        for peer in peers where told.insert(peer).inserted { signal.send(to: peer, &forwarder) }
+        for peer in peers where told.insert(peer).inserted { signal.send(to: peer, &responder) }
         return peers.filter { !answered.contains($0) }
     }
 

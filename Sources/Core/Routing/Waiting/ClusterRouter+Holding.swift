@@ -16,16 +16,16 @@ extension ClusterRouter {
 
     /// Holds a reply until its needs are met.
     mutating func hold(_ reply: HeldReply, until needs: ReplyNeeds) {
-        let ticket = forwarder.waits.replies.add(reply, needs: needs.reasons)
-        if let request = reply.request, let queue = replies.connections.find(request.connection) {
+        let ticket = responder.waits.replies.add(reply, needs: needs.reasons)
+        if let request = reply.request, let queue = responder.replies.connections.find(request.connection) {
             // The queue's limit on bytes does not count the replies that are held.
             let isLarge = reply.bytes.count > Self.smallReplyBytes
             if isLarge || values.pauses(for: needs.gaps, after: queue.pointee.waitingCount) {
-                forwarder.pause(queue, for: .order)
+                responder.pause(queue, for: .order)
             }
         }
         if let bytes = needs.throttledBytes {
-            forwarder.waits.throttle(ticket, bytes: bytes, at: now.instant)
+            responder.waits.throttle(ticket, bytes: bytes, at: now.instant)
         }
         if !needs.changes.isEmpty {
             backups.expect(needs.changes, for: ticket, host, at: now.instant)
@@ -48,9 +48,9 @@ extension ClusterRouter {
         let offset = reply.count
         if isGathering { sendGathered(behind: &reply) }
         holdBack(&reply, of: connection)
-        guard let queue = replies.connections.find(connection) else { return nil }
+        guard let queue = responder.replies.connections.find(connection) else { return nil }
         if let response { queue.pointee.awaitNext(response) }
-        let slot = forwarder.reserveReply(command.hash, queue)
+        let slot = responder.reserveReply(command.hash, queue)
         if command.failure.isOfChange { queue.pointee.keys.noteWrite(command.hash, slot: slot) }
         queue.pointee[echoOf: slot] = command.echo
         let request = PendingRequest(
@@ -63,7 +63,7 @@ extension ClusterRouter {
 
     /// Records that one need of a held reply is met or has failed.
     mutating func end(_ need: WaitReason, of ticket: HeldReplyTable.Ticket, isMet: Bool = true) {
-        if let reply = forwarder.waits.replies.end(need, of: ticket, isMet: isMet) {
+        if let reply = responder.waits.replies.end(need, of: ticket, isMet: isMet) {
             release(reply)
         }
     }
@@ -72,20 +72,20 @@ extension ClusterRouter {
     private mutating func release(_ reply: HeldReply) {
         switch reply.destination {
         case .slot(let request, let read):
-            guard let queue = replies.connections.find(request.connection) else { return }
-            replies.markDirty(queue)
+            guard let queue = responder.replies.connections.find(request.connection) else { return }
+            responder.replies.markDirty(queue)
             guard reply.hasFailed else {
                 return queue.pointee.complete(request.slot, withResponse: reply.bytes)
             }
             queue.pointee.setReserved(request.slot, false)
-            if let read, forwarder.repeatRead(request, read, failedOn: nil) { return }
-            forwarder.answerFailure(request, isKnown: false)
+            if let read, forwarder.repeatRead(request, read, failedOn: nil, &responder) { return }
+            responder.answerFailure(request, isKnown: false)
         case .frame(let connection, let identifier) where reply.hasFailed:
             let frame = PeerFrame(
                 .notExecuted, identifier: identifier, epoch: epoch, deadline: now.instant)
-            replies.append(frame, [ServeGate.Refusal.unconfirmed.rawValue], to: connection)
+            responder.replies.append(frame, [ServeGate.Refusal.unconfirmed.rawValue], to: connection)
         case .frame(let connection, _):
-            reply.bytes.withUnsafeBytes { replies.append($0, to: connection) }
+            reply.bytes.withUnsafeBytes { responder.replies.append($0, to: connection) }
         case .deferred(var result):
             result.reply = reply.bytes
             result.isUnconfirmed = reply.hasFailed

@@ -6,39 +6,59 @@ extension ClusterRouter {
 
     /// Returns true if a connection is paused for this reason.
     public func isPaused(_ connection: ConnectionNumber, for reason: WaitReason) -> Bool {
-        replies.connections.find(connection)?.pointee.pauses[reason] ?? false
+        responder.replies.connections.find(connection)?.pointee.pauses[reason] ?? false
     }
 
     /// Pauses a client until ``endBufferWait(of:)``.
     public mutating func awaitBuffer(for connection: inout RoutedConnection) {
-        guard let queue = replies.connections.find(queue(of: &connection)) else { return }
-        forwarder.pause(queue, for: .buffer)
+        guard let queue = responder.replies.connections.find(queue(of: &connection)) else { return }
+        responder.pause(queue, for: .buffer)
     }
 
     /// Resumes a client whose large value now has memory.
     public mutating func endBufferWait(of connection: RoutedConnection) {
-        connection.queue.flatMap { replies.connections.find($0) }?.pointee
-            .unpause(.buffer, &forwarder.effects)
+        connection.queue.flatMap { responder.replies.connections.find($0) }?.pointee
+            .unpause(.buffer, &responder.effects)
+    }
+
+    /// Pauses a link whose request needs a newer routing table than this node has.
+    ///
+    /// Later requests on the link wait too, since their tables are at least as new. If the wait
+    /// times out, the peer's requests are refused until the table arrives.
+    ///
+    /// - Parameters:
+    ///   - epoch: The epoch of the sender's routing table.
+    ///   - connection: The link on which the request arrived.
+    /// - Returns: True if the request must wait.
+    public mutating func mustWaitForTable(
+        _ epoch: UInt64, _ connection: ConnectionNumber
+    ) -> Bool {
+        guard let queue = responder.replies.connections.find(connection) else { return false }
+        if epoch <= forwarder.epoch { queue.pointee.hasMissedTable = false }
+        guard epoch > forwarder.epoch, !queue.pointee.hasMissedTable else { return false }
+        responder.pause(connection, for: .table, on: epoch)
+        return true
     }
 
     /// Ends the pauses that waited for a connection's own replies.
     @inline(__always)
     mutating func reviewPauses(of connection: ConnectionNumber) {
-        guard let queue = replies.connections.find(connection), !queue.pointee.pauses.isEmpty else {
+        guard let queue = responder.replies.connections.find(connection), !queue.pointee.pauses.isEmpty else {
             return
         }
-        if queue.pointee.endPauses(&forwarder.effects) { fills.reads.forget(connection) }
+        if queue.pointee.endPauses(&responder.effects) { fills.reads.forget(connection) }
     }
 
     /// Ends the waits that have timed out, so that their commands do not wait again.
     mutating func endOverdueWaits() {
-        while let ticket = forwarder.waits.throttled.takeDue(at: now.instant) {
+        while let ticket = responder.waits.throttled.takeDue(at: now.instant) {
             end(.throttle, of: ticket)
         }
-        for pause in forwarder.endOverdueWaits() {
+        forwarder.expireParked(&responder)
+        for pause in responder.endOverduePauses() {
             if pause.reason == .flush { barrier.released.append(pause.connection) }
             guard pause.reason == .table else { continue }
-            replies.connections.find(pause.connection)?.pointee.hasMissedTable = true
+            responder.replies.connections.find(pause.connection)?.pointee.hasMissedTable = true
         }
     }
 
@@ -48,17 +68,17 @@ extension ClusterRouter {
     /// clients share. The simulator calls this at random, because its clients never outrun a
     /// hand-off.
     package mutating func slowDown(_ connection: ConnectionNumber, bytes: Int = 0) {
-        guard replies.isPeer(connection) else {
-            let turn = forwarder.waits.throttled.nextTurn(bytes: bytes, at: now.instant)
-            return forwarder.pause(connection, for: .handOff, on: 0, until: turn)
+        guard responder.replies.isPeer(connection) else {
+            let turn = responder.waits.throttled.nextTurn(bytes: bytes, at: now.instant)
+            return responder.pause(connection, for: .handOff, on: 0, until: turn)
         }
-        forwarder.waits.servedNeeds.add(ReplyNeeds(throttledBytes: bytes))
+        responder.waits.servedNeeds.add(ReplyNeeds(throttledBytes: bytes))
     }
 
     /// Lowers the limits that pause connections, so that a simulation's few clients reach them.
     package mutating func tightenLimits(slots: Int, linkRequests: Int) {
-        replies.connections.slotLimit = slots
+        responder.replies.connections.slotLimit = slots
         forwarder.links.busyRequests = linkRequests
-        forwarder.reads.limitBytes = 1
+        responder.readWindow.limitBytes = 1
     }
 }

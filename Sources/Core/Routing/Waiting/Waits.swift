@@ -34,7 +34,6 @@ struct Waits {
         throttled.add(ticket, bytes: bytes, at: now)
         nextEnd = min(nextEnd, throttled.nextDeadline)
     }
-
 }
 
 extension ReplyQueue {
@@ -54,7 +53,7 @@ extension ReplyQueue {
     }
 }
 
-extension Forwarder {
+extension Responder {
     // MARK: Pauses
 
     /// Pauses a connection for a reason that its own replies or the read window will end.
@@ -111,48 +110,21 @@ extension Forwarder {
         return true
     }
 
-    /// Sends the commands that were parked for a link, as if they had just been forwarded.
-    mutating func wake(_ reason: WaitReason, on link: Int) {
-        for var command in waits.parked.take(reason, where: { $0.link == link }) {
-            // The clock may have been read again since the timer last ran.
-            guard now < command.end else {
-                expire(command)
-                continue
-            }
-            if reason == .restart { command.request.postponeDeadline(from: now) }
-            command.text.withUnsafeBytes { _ = offer(command.request, $0, to: link) }
-        }
-    }
-
-    /// Fails a command that has waited too long, unless it waited for a link and may find an owner.
-    private mutating func expire(_ command: ParkedCommand) {
-        guard let link = command.link else { return fail(command.request, isKnown: true) }
-        command.text.withUnsafeBytes { _ = holdOrFail(command.request, $0, failedOn: link) }
-    }
-
-    /// Returns true if sending a parked request could overtake a command on the same key.
-    func wouldOvertake(_ request: PendingRequest) -> Bool {
-        // Most connections have no other pending command.
-        guard let queue = replies.connections.find(request.connection),
-            queue.pointee.waitingCount > 1
-        else { return false }
-        return queue.pointee.deferred.contains { $0.hash == request.hash }
-            || waits.parked.contains {
-                $0.reason == .owner ? request.follows($0.request) : $0.request.mayConflict(request)
-            }
-            || links.places.contains { $0?.pointee.state.open?.pointee.hasBeside(request) ?? false }
+    /// Returns true if a retry is in time and its client still expects the reply.
+    func isWanted(_ retry: ParkedCommand) -> Bool {
+        let queue = replies.connections.find(retry.request.connection)
+        return now < retry.end && queue?.pointee.isBehindCut(retry.request.slot) == false
     }
 
     // MARK: The timer
 
-    /// Ends the waits whose deadline has passed, and returns the pauses among them.
+    /// Ends and returns the pauses whose deadline has passed, and sets the timer again.
     ///
-    /// A write that waits for a delete is left to ``LoopOutages``, which must first owe the delete.
-    mutating func endOverdueWaits() -> [Waits.Pause] {
+    /// Call ``Forwarder/expireParked(_:)`` first.
+    mutating func endOverduePauses() -> [Waits.Pause] {
         let now = now
         var next = waits.throttled.nextDeadline
         for reason in WaitReason.allCases where reason != .delete {
-            for late in waits.parked.take(reason, where: { $0.end <= now }) { expire(late) }
             for command in waits.parked[reason] { next = min(next, command.end) }
         }
         let over = endPauses { $0.end <= now }

@@ -1,0 +1,84 @@
+// Fills the reply slot of a forwarded request with its reply, or with its failure.
+internal import MemcacheProtocol
+internal import Primitives
+
+extension Responder {
+    // MARK: Replies
+
+    /// Delivers the reply to a request to its client.
+    mutating func complete(
+        _ request: PendingRequest, with payload: UnsafeRawBufferPointer, isSoft: Bool = false
+    ) {
+        guard let queue = replies.connections.find(request.connection) else { return }
+        replies.markDirty(queue)
+        guard !hasOvertaken(request, isSoft: isSoft) else {
+            return answerFailure(request, isKnown: !request.failure.isOfChange)
+        }
+        // If an owner answers its share of a multi-key read with an error, treat its keys as
+        // misses.
+        var bytes = request.isPart ? PeerReply(payload).hits : payload
+        if request.failure == .silent { bytes = UnsafeRawBufferPointer(start: nil, count: 0) }
+        if request.verb.mayReturnValue {
+            queue.pointee.fit(bytes.count, request.readKeys)
+            readWindow.recordReplies(bytes.count, count: request.readKeys)
+        }
+        guard request.part == PendingRequest.noPart else {
+            return queue.pointee.complete(request.slot, part: Int(request.part), with: bytes)
+        }
+        if bytes.count >= SendBuffer.largeBytes, queue.pointee.isNextToSend(request.slot),
+            let count = replies.sendAtOnce?(bytes, queue.pointee.client)
+        {
+            bytes = UnsafeRawBufferPointer(rebasing: bytes[count...])
+        }
+        queue.pointee.complete(request.slot, with: bytes, count: Int(request.readCount))
+    }
+
+    /// Returns true if a reply could show a value that an earlier, waiting write has replaced.
+    ///
+    /// The caller must then fail the request, which makes a read miss. If a write overtook requests
+    /// that await a retry, this fails those requests and returns false. A soft answer has no value.
+    mutating func hasOvertaken(_ request: PendingRequest, isSoft: Bool = false) -> Bool {
+        func isOvertaken(_ retry: ParkedCommand) -> Bool { request.follows(retry.request) }
+        // A write that got no reply may not have run, and its key is not deleted yet.
+        if waits.parked.reasons[.delete], !isSoft, request.showsValue,
+            waits.parked[.delete].contains(where: isOvertaken)
+        {
+            return true
+        }
+        guard waits.parked.reasons[.owner], waits.parked[.owner].contains(where: isOvertaken) else {
+            return false
+        }
+        guard request.failure.isOfChange else { return true }
+        for old in waits.parked.take(.owner, where: isOvertaken) {
+            fail(old.request, isKnown: true)
+        }
+        return false
+    }
+
+    // MARK: Failures
+
+    /// Fails a request; `isKnown` is true if it is known not to have been executed.
+    mutating func fail(_ request: PendingRequest, isKnown: Bool) {
+        effects.append(
+            .finished(FinishedRequest(request, isKnown ? .refused : .silent, at: now)))
+        answerFailure(request, isKnown: isKnown)
+    }
+
+    mutating func answerFailure(_ request: PendingRequest, isKnown: Bool) {
+        guard let queue = replies.connections.find(request.connection) else { return }
+        replies.markDirty(queue)
+        if request.failure == .close { replies.cut(queue, behind: request.slot) }
+        guard request.part == PendingRequest.noPart else {
+            let none = UnsafeRawBufferPointer(start: nil, count: 0)
+            return queue.pointee.complete(request.slot, part: Int(request.part), with: none)
+        }
+        let echo = queue.pointee[echoOf: request.slot]
+        // A miss would tell the client that a chosen key has no item.
+        let isMiss = request.failure.isMiss && !request.isPart
+        let failure = request.isChosen && isMiss ? .error : request.failure
+        let text = failure.reply(isKnown: isKnown && !request.isRepeat, repeating: echo)
+        for slot in request.slot..<request.slot + Int(request.readCount) {
+            text.withUnsafeBytes { queue.pointee.complete(slot, with: $0) }
+        }
+    }
+}
