@@ -92,7 +92,7 @@ public struct ShardInstance: ~Copyable {
     /// Pending purges of arcs that this node does not own.
     var cleanings: [Purge] = []
 
-    /// The backups of this node's chosen keys, and those that it keeps for other owners.
+    /// The backups of this node's backed-up keys, and those that it keeps for other owners.
     public var backups = ShardBackups()
     /// True if writes with an outdated fencing token are rejected; only tests turn this off.
     public var checksFences: Bool {

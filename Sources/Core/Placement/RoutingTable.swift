@@ -129,7 +129,7 @@ public struct RoutingTable: Sendable {
     @inlinable
     public func isOwn(_ route: Route) -> Bool { Int(route.owner) == ownIndex }
 
-    /// Returns the lowest version that may be served in the arc, for keys that are not chosen.
+    /// Returns the lowest version that may be served in the arc, for keys that are not backed up.
     @inlinable
     public func minVersion(_ route: Route) -> Version { records[Int(route.arc)].minVersion }
 

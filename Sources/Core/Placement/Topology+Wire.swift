@@ -205,9 +205,9 @@ extension ArcRecord: ProtobufMessage {
         try fields.part(1, &mark)
         try fields.varint(2, &epoch)
         try fields.varint(3, &minVersion.value)
-        var chosen = minChosenVersion?.value
-        try fields.varint(4, &chosen)
-        minChosenVersion = chosen.map(Version.init(value:))
+        var backedUp = minBackedUpVersion?.value
+        try fields.varint(4, &backedUp)
+        minBackedUpVersion = backedUp.map(Version.init(value:))
         try fields.require(1)
     }
 }

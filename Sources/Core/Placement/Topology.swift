@@ -35,7 +35,7 @@ public struct Topology: Equatable, Sendable {
     public internal(set) var clientListNumber: UInt64
     /// The epochs before which reopened addresses hide values.
     public internal(set) var addressBounds: AddressBounds
-    /// The backups of the owners' chosen keys, in member order.
+    /// The backups of the owners' backed-up keys, in member order.
     public internal(set) var backups: [Backup]
     /// The backup nodes of the arcs, sorted by mark; empty unless ``hasBackupRoles``.
     var backedUpArcs: [BackedUpArc]

@@ -68,7 +68,7 @@ struct TopologyRules {
             // Reject a minimum version from a future epoch, because it would make every item a
             // miss.
             guard (1...table.epoch).contains(record.epoch),
-                record.minChosenVersion.map({ $0 < record.minVersion }) ?? true,
+                record.minBackedUpVersion.map({ $0 < record.minVersion }) ?? true,
                 record.minVersion.value >> Version.counterBits <= table.epoch
             else { throw .recordOutOfRange(record.mark, epoch: record.epoch) }
         }

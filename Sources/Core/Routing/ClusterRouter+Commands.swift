@@ -27,7 +27,7 @@ extension ClusterRouter {
         if command.failure.isOfChange { copies.near?.prepare(command, to: member, forwarder) }
         if reply.count > 0 {
             responder.replies.append(&reply, to: connection, host)
-        } else if command.failure == .end, !command.isChosen,
+        } else if command.failure == .end, !command.isBackedUp,
             forwarder.join(
                 text, command.hash, to: member, isToHolder: command.isToHolder, of: connection, &responder)
         {
@@ -39,17 +39,17 @@ extension ClusterRouter {
     /// Adds a key of a multi-key read to the batch that will be sent to the key's owner.
     mutating func gather(
         _ key: UnsafeRawBufferPointer, _ hash: KeyHash, _ verb: Verb, exptime: Int32,
-        isChosen: Bool,
+        isBackedUp: Bool,
         for member: Int, of connection: ConnectionNumber, behind reply: inout ReplyBuffer
     ) {
         let isOrdered = responder.replies.connections.find(connection)?.pointee.keys.isOrdered(hash) == true
-        if line.mustSend(before: member, isAlone: isChosen || isOrdered, of: connection) {
+        if line.mustSend(before: member, isAlone: isBackedUp || isOrdered, of: connection) {
             sendGathered(behind: &reply)
         }
         guard let queue = responder.replies.connections.find(connection) else { return }
         line.add(key, hash, verb, exptime: exptime, for: member, queue, at: reply.count)
         isGathering = true
-        line.isChosen = isChosen
+        line.isBackedUp = isBackedUp
         line.isOrdered = isOrdered
     }
 

@@ -15,7 +15,7 @@
 //     DeferredCommands  writes that wait until copies of this node's keys are invalidated
 //     LoopFills         fill leases, and the reads that wait for them
 //     LoopHandOffs      incoming and outgoing arcs
-//     LoopBackups       the backups of chosen keys
+//     LoopBackups       the backups that this node sends and keeps
 //     AwaitedValues     the reads of values from flash
 //     GuestLinks        the links of near nodes that are no members; `GuestState` is their side
 //     RouterRestart     this node's restart in place; `LinkHold` holds requests during another's

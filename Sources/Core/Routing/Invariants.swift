@@ -119,17 +119,17 @@ extension Forwarder {
         }
         try checkRetries(responder)
         try checkPauses(responder)
-        try checkChosenKeys(responder)
+        try checkBackedUpKeys(responder)
     }
 
     /// Checks the rules at the top of Forwarder+Backups.swift on the parked commands.
-    private func checkChosenKeys(_ responder: borrowing Responder) throws(BrokenInvariant) {
+    private func checkBackedUpKeys(_ responder: borrowing Responder) throws(BrokenInvariant) {
         for command in responder.waits.parked.all {
             let request = command.request
-            if request.isToBackup, !request.isChosen || request.failure.isOfChange {
+            if request.isToBackup, !request.isBackedUp || request.failure.isOfChange {
                 throw BrokenInvariant(description: "request \(request.slot) goes to a backup node")
             }
-            guard request.isChosen else { continue }
+            guard request.isBackedUp else { continue }
             if command.reason == .owner, command.end > request.beganAt + Outage.limit {
                 throw BrokenInvariant(description: "request \(request.slot) waits too long")
             }

@@ -16,13 +16,13 @@ import Testing
     private let keeper = ShardHarness(slots: 256)
     private let plain: Topology
     private let backedUp: Topology
-    /// Chosen keys of the owner.
+    /// Backed-up keys of the owner.
     private let keys: [String]
 
     init() throws {
         plain = try Topology(founding: Self.members, ring: RingSettings())
-        let chosen = try #require(try plain.backingUp(adding: [Array("s:".utf8)], removing: []))
-        let first = try chosen.reviewingBackups(after: plain)
+        let backedUp = try #require(try plain.backingUp(adding: [Array("s:".utf8)], removing: []))
+        let first = try backedUp.reviewingBackups(after: plain)
         let roles = try first.assigningBackupRoles(avoiding: []) { _ in 0 }
         backedUp = try #require(roles).reviewingBackups(after: first)
         let table = try RoutingTable(backedUp, for: Self.members[0].id)

@@ -10,8 +10,8 @@ import Testing
     private func backedUp(_ members: [Member], _ kind: RingSettings.Kind = .xxh3) throws -> Topology
     {
         let plain = try Topology(founding: members, ring: RingSettings(kind))
-        let chosen = try #require(try plain.backingUp(adding: [Array("key:".utf8)], removing: []))
-        return try chosen.reviewingBackups(after: plain)
+        let backedUp = try #require(try plain.backingUp(adding: [Array("key:".utf8)], removing: []))
+        return try backedUp.reviewingBackups(after: plain)
     }
 
     @Test func eachOwnerHasABackupNodeInAnotherZoneAndBacksUpOne() throws {

@@ -34,7 +34,7 @@ import Testing
         let hash = bench.hash(key)
         Array(key.utf8).withUnsafeBytes {
             bench.router.gather(
-                $0, hash, verb, exptime: 0, isChosen: false, for: owner, of: client,
+                $0, hash, verb, exptime: 0, isBackedUp: false, for: owner, of: client,
                 behind: &bench.reply)
         }
     }

@@ -13,7 +13,7 @@ import Testing
     private let flash = BenchFlash()
     private let client: ConnectionNumber
     /// Keys of this node, of which the first is backed up and the others are not.
-    private let chosen, plain, other: String
+    private let backedUp, plain, other: String
     private let value = String(repeating: "v", count: 600)
 
     init() throws {
@@ -26,7 +26,7 @@ import Testing
         func key(_ prefix: String) throws -> String {
             try #require((0..<100).map { "\(prefix)\($0)" }.first { bench.owner(of: $0) == 0 })
         }
-        (chosen, plain, other) = (try key("s:"), try key("p:"), try key("q:"))
+        (backedUp, plain, other) = (try key("s:"), try key("p:"), try key("q:"))
         client = bench.connect()
         bench.host.flash = flash
         bench.host.shard.store.flashDevice = flash
@@ -84,7 +84,7 @@ import Testing
     // MARK: Backups
 
     @Test func aWriteWaitsForItsBackupAndLaterRepliesWaitBehindIt() {
-        submit(set(chosen))
+        submit(set(backedUp))
         submit("get \(plain)\r\n")
         bench.reply.bytes.append("END\r\n")
         bench.turn()
@@ -94,18 +94,18 @@ import Testing
     }
 
     @Test func aReadWaitsOnlyWhileItsKeyIsUnconfirmed() {
-        _ = bench.run(set(chosen), of: client)
-        submit("get \(chosen)\r\n")
+        _ = bench.run(set(backedUp), of: client)
+        submit("get \(backedUp)\r\n")
         #expect(bench.deliver(client) == "")
         confirm()
-        #expect(bench.deliver(client) == hit(chosen) + "END\r\n")
-        submit("get \(chosen)\r\n")
-        #expect(bench.deliver(client) == hit(chosen))
+        #expect(bench.deliver(client) == hit(backedUp) + "END\r\n")
+        submit("get \(backedUp)\r\n")
+        #expect(bench.deliver(client) == hit(backedUp))
     }
 
     @Test func aWriteThatIsNeverConfirmedHasAnUnknownOutcome() {
-        submit(set(chosen))
-        let node = serve { submit(set(chosen), of: $0) }
+        submit(set(backedUp))
+        let node = serve { submit(set(backedUp), of: $0) }
         bench.pass(milliseconds: 3_999)
         #expect(bench.deliver(client) == "" && bench.frames(over: node).isEmpty)
         bench.pass(milliseconds: 1)
@@ -116,8 +116,8 @@ import Testing
     }
 
     @Test func aWriteThatHasWaitedForCopiesWaitsForItsBackupToo() throws {
-        bench.host.lend(chosen, at: bench.now)
-        submit(set(chosen))
+        bench.host.lend(backedUp, at: bench.now)
+        submit(set(backedUp))
         try bench.acknowledgeInvalidations()
         #expect(bench.deliver(client) == "" && bench.router.backupCounts.held == 1)
         confirm()
@@ -143,7 +143,7 @@ import Testing
         storeOnFlash(plain)
         submit("get \(plain)\r\n")
         #expect(bench.deliver(client) == "")
-        #expect(bench.router.responder.waits.replies.requests().map(\.isChosen) == [false])
+        #expect(bench.router.responder.waits.replies.requests().map(\.isBackedUp) == [false])
         finishReads(isLost: isLost)
         #expect(bench.deliver(client) == (isLost ? "" : hit(plain)) + "END\r\n")
     }
@@ -225,23 +225,23 @@ import Testing
 
     @Test(arguments: [false, true])
     func aReplyLeavesWithItsLastNeed(isFlashFirst: Bool) {
-        _ = bench.run(set(chosen), of: client)
+        _ = bench.run(set(backedUp), of: client)
         // The backup is sent while the value is still in memory.
         bench.router.tendBackups()
         bench.turn()
-        let (bytes, hash, now) = (Array(chosen.utf8), bench.hash(chosen), bench.now)
+        let (bytes, hash, now) = (Array(backedUp.utf8), bench.hash(backedUp), bench.now)
         _ = bench.host.shard.store.demote(bytes.span.bytes, hash: hash, at: now)
-        submit("get \(chosen)\r\n")
+        submit("get \(backedUp)\r\n")
         isFlashFirst ? finishReads() : confirm()
         #expect(bench.deliver(client) == "")
         isFlashFirst ? confirm() : finishReads()
-        #expect(bench.deliver(client) == hit(chosen) + "END\r\n")
+        #expect(bench.deliver(client) == hit(backedUp) + "END\r\n")
     }
 
     @Test func aBackedUpWriteIsThrottledToo() {
         for _ in 0..<200 { _ = serve { bench.router.slowDown($0) } }
         let node = serve { node in
-            submit(set(chosen), of: node)
+            submit(set(backedUp), of: node)
             bench.router.slowDown(node)
         }
         confirm()

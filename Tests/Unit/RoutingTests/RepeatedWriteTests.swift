@@ -12,10 +12,10 @@ import Testing
     func aWriteWithoutAReceiptRunsUnlessAnotherLoopHasDroppedThem(areDropped: Bool) throws {
         let (bench, prefix) = (try Bench(members: 2), Array("key-".utf8))
         let before = bench.table.topology
-        let chosen = try #require(try before.backingUp(adding: [prefix], removing: []))
+        let backedUp = try #require(try before.backingUp(adding: [prefix], removing: []))
             .reviewingBackups(after: before)
-        let assigned = try chosen.assigningBackupRoles(avoiding: []) { _ in 0 }
-        let withRoles = try #require(assigned).reviewingBackups(after: chosen)
+        let assigned = try backedUp.assigningBackupRoles(avoiding: []) { _ in 0 }
+        let withRoles = try #require(assigned).reviewingBackups(after: backedUp)
         try bench.install(withRoles)
         bench.router.adopt(epoch: withRoles.epoch)
         if areDropped {

@@ -5,7 +5,7 @@ import Raft
 import SWIM
 
 extension ControlPlaneInstance {
-    /// The protection of the chosen keys, as far as this node knows; nil without a cluster.
+    /// The protection of the backed-up keys, as far as this node knows; nil without a cluster.
     public var protection: Protection? { protection(whileRestarting: []) }
 
     /// Returns the protection, given the members that gossip may suspect for a restart in place.

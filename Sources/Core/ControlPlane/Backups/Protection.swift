@@ -2,7 +2,7 @@
 public import Placement
 public import Primitives
 
-/// The protection of a cluster's chosen keys against the loss of one machine.
+/// The protection of a cluster's backed-up keys against the loss of one machine.
 public struct Protection: Equatable, Sendable {
     /// One owner's part.
     public struct Owner: Equatable, Sendable {
@@ -17,17 +17,17 @@ public struct Protection: Equatable, Sendable {
         /// False if its backup has changed since that count.
         let isCounted: Bool
 
-        /// The count of all its chosen items.
+        /// The count of all its backed-up items.
         public var count: BackupCount { counts.reduce(BackupCount(), +) }
         /// The share of all keys that it owns.
         public var owned: Double { keys.owned }
         /// The part of that share which is protected.
         public var protected: Double { keys.covered * count.share }
-        /// True if all its chosen keys are protected.
+        /// True if all its backed-up keys are protected.
         public var isProtected: Bool { keys.covered == keys.owned && count.missing == 0 }
     }
 
-    /// The prefixes of the chosen keys.
+    /// The prefixes of the backed-up keys.
     public let prefixes: [[UInt8]]
     /// The members that own keys, in member order.
     public let owners: [Owner]
@@ -47,10 +47,10 @@ public struct Protection: Equatable, Sendable {
         }
     }
 
-    /// True if keys are chosen and all of them are protected.
+    /// True if keys are backed up and all of them are protected.
     public var isComplete: Bool { !prefixes.isEmpty && owners.allSatisfy(\.isProtected) }
 
-    /// True if all chosen items have been sent and counted, whether or not they fit.
+    /// True if all backed-up items have been sent and counted, whether or not they fit.
     public var isCopied: Bool {
         !prefixes.isEmpty && owners.allSatisfy { $0.keys.isCopied && $0.isCounted }
     }
@@ -63,13 +63,13 @@ public struct Protection: Equatable, Sendable {
         }
     }
 
-    /// The share of the chosen keys that is protected, from 0 to 1.
+    /// The share of the backed-up keys that is protected, from 0 to 1.
     public var share: Double {
         if isComplete { return 1 }
         let counted = owners.reduce(BackupCount()) { $0 + $1.count }
         return min(0.999, owners.reduce(0) { $0 + $1.keys.covered } * counted.share)
     }
 
-    /// The protected share, or nil if no key is chosen.
+    /// The protected share, or nil if no key is backed up.
     public var reportedShare: Double? { prefixes.isEmpty ? nil : share }
 }

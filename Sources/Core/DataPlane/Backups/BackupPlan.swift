@@ -10,7 +10,7 @@ public final class BackupPlan: Sendable {
     public let outgoing: Backup?
     /// The backups that this node keeps for other owners.
     public let incoming: [Backup]
-    /// The nodes to which this node sends its chosen keys.
+    /// The nodes to which this node sends its backed-up keys.
     public let nodes: [NodeID]
     /// Those of them that are to be sent all items of some arc.
     public let incompleteNodes: [NodeID]
@@ -64,7 +64,7 @@ public final class BackupPlan: Sendable {
         role(ofKept: key, hash).map { max($0.bound, table.minVersion(of: key, hash)) }
     }
 
-    /// Returns true if a chosen item is valid on this node, as a backup or as its own.
+    /// Returns true if a backed-up item is valid on this node, as a backup or as its own.
     func keeps(_ item: Version, _ key: RawSpan, _ hash: KeyHash) -> Bool {
         if let bound = bound(ofKept: key, hash) { return item >= bound }
         return isListed && table.topology.hasBackupRoles

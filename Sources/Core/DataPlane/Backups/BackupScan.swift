@@ -80,7 +80,7 @@ struct BackupScan {
         let sendsValues = from.purpose != .count
         store.visit(&next.cursor, frequency: from.purpose == .refresh ? 1 : 0, at: now) { item in
             let key = item.keyBytes
-            guard plan.table.isChosen(key.bytes), case let hash = KeyHash(of: key.bytes),
+            guard plan.table.isBackedUp(key.bytes), case let hash = KeyHash(of: key.bytes),
                 let role = plan.place(ofOwn: key.bytes, hash)?.role(of: node),
                 from.purpose != .copy || role.state != .complete,
                 item.attributes.version >= plan.table.minVersion(of: key.bytes, hash)

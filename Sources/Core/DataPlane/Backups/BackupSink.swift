@@ -73,7 +73,7 @@ struct BackupSink {
 
 /// Both sides of a shard's backups.
 public struct ShardBackups {
-    /// The stream of this node's own chosen keys.
+    /// The stream of this node's own backed-up keys.
     public var source = BackupSource()
     var sink = BackupSink()
     /// The receipts of recent forwarded writes, of both sides.

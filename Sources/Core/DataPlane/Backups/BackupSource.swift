@@ -2,7 +2,7 @@
 //
 // 1. A change is confirmed once all backup nodes have it.
 // 2. A new plan takes effect only once its table is settled, so that no former backup node still
-//    answers reads. Until then nothing is sent, and the changes of all chosen keys wait.
+//    answers reads. Until then nothing is sent, and the changes of all backed-up keys wait.
 // 3. After a crash, a read counts as a change until all items have been sent again.
 public import Placement
 public import Primitives
@@ -45,7 +45,7 @@ public struct BackupSource {
     private(set) var plan: BackupPlan?
     /// The plan that takes effect once `epoch` is settled.
     private var next: (plan: BackupPlan, epoch: UInt64)?
-    /// The keys that any table with roles has chosen since the plan in effect.
+    /// The keys that any table with roles has backed up since the plan in effect.
     private var nextKeys = BackupList()
     private var changes = UnconfirmedChanges()
     private var senders: [BackupSender] = []

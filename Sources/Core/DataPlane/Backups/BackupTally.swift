@@ -5,7 +5,7 @@
 import Placement
 import Primitives
 
-/// One shard's count of its chosen items, and of those that the backup node lacks.
+/// One shard's count of its backed-up items, and of those that the backup node lacks.
 public struct BackupTally {
     /// The byte with which a backup node says that it cannot tell now, which voids a count.
     public static let unknown = UInt8.max

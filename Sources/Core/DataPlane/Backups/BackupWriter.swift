@@ -1,4 +1,4 @@
-// Encodes the states of chosen keys for one backup node.
+// Encodes the states of backed-up keys for one backup node.
 import Placement
 import Primitives
 import Storage

@@ -13,10 +13,10 @@ import Storage
 struct MovedKeys: Sendable {
     let arcs: ArcSet
     /// The keys that the target gets as a backup node instead.
-    let chosen: BackupList
+    let backedUp: BackupList
 
     func contains(_ key: RawSpan, _ hash: KeyHash) -> Bool {
-        arcs.contains(key, hash) && (chosen.isEmpty || !chosen.contains(key))
+        arcs.contains(key, hash) && (backedUp.isEmpty || !backedUp.contains(key))
     }
 }
 

@@ -15,18 +15,18 @@ extension ShardInstance {
     /// - Parameters:
     ///   - id: The hand-off ID.
     ///   - arcs: The arcs to move.
-    ///   - chosen: The keys that the target gets as a backup node instead.
+    ///   - backedUp: The keys that the target gets as a backup node instead.
     ///   - inheritedSince: The epoch since which this node has held the arcs that the target owned
     ///     before, or nil if the target owned none of them.
     ///   - streamCount: The number of shards on this node.
     public mutating func beginHandOff(
-        _ id: UInt64, _ arcs: ArcSet, without chosen: BackupList = BackupList(),
+        _ id: UInt64, _ arcs: ArcSet, without backedUp: BackupList = BackupList(),
         inheritedSince: UInt64? = nil, of streamCount: Int
     ) {
         guard !handOffs.contains(where: { $0.id == id }) else { return }
         handOffs.append(
             HandOffSource(
-                id, MovedKeys(arcs: arcs, chosen: chosen), inheritedSince: inheritedSince,
+                id, MovedKeys(arcs: arcs, backedUp: backedUp), inheritedSince: inheritedSince,
                 stream: index, of: streamCount))
         isHandingOff = true
     }

@@ -85,8 +85,8 @@ public struct AddressKeys {
             guard isLost, !(isClaimed && mayReturn && claim?.bootID == member.bootID) else {
                 return record
             }
-            // Chosen keys are never forgotten.
-            if !topology.ring.backups.isEmpty { record.minChosenVersion = record.lowestVersion }
+            // Backed-up keys are never forgotten.
+            if !topology.ring.backups.isEmpty { record.minBackedUpVersion = record.lowestVersion }
             record.minVersion = Version(epoch: next.epoch, counter: 0)
             return record
         }

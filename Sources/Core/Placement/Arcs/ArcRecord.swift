@@ -20,10 +20,10 @@ public struct ArcRecord: Hashable, Sendable, Marked {
     /// An item with a lower version is a miss, because it was stored under an earlier owner or
     /// before a flush.
     public var minVersion: Version
-    /// The lowest valid version of chosen keys, if it is below ``minVersion``.
+    /// The lowest valid version of backed-up keys, if it is below ``minVersion``.
     ///
     /// Their items stay valid when a backup node takes over, and when the others are forgotten.
-    public var minChosenVersion: Version?
+    public var minBackedUpVersion: Version?
 
     /// Creates a record.
     public init(_ mark: ArcMark, epoch: UInt64, minVersion: Version) {
@@ -38,7 +38,7 @@ public struct ArcRecord: Hashable, Sendable, Marked {
     }
 
     /// The lowest version that is valid for any key of the arc.
-    var lowestVersion: Version { minChosenVersion ?? minVersion }
+    var lowestVersion: Version { minBackedUpVersion ?? minVersion }
 
     /// Returns the lowest version that counts on the node that backs up the arc.
     func bound(in backup: Backup) -> Version {
@@ -55,7 +55,7 @@ public struct ArcRecord: Hashable, Sendable, Marked {
     /// Returns the record of the arc after its backup node has taken it over in `epoch`.
     func promoted(bound: Version, in epoch: UInt64) -> ArcRecord {
         var record = ArcRecord(mark, startingAt: epoch)
-        record.minChosenVersion = max(lowestVersion, bound)
+        record.minBackedUpVersion = max(lowestVersion, bound)
         return record
     }
 
@@ -63,12 +63,12 @@ public struct ArcRecord: Hashable, Sendable, Marked {
     mutating func raise(to other: ArcRecord) {
         let lowest = max(lowestVersion, other.lowestVersion)
         (epoch, minVersion) = (max(epoch, other.epoch), max(minVersion, other.minVersion))
-        minChosenVersion = lowest < minVersion ? lowest : nil
+        minBackedUpVersion = lowest < minVersion ? lowest : nil
     }
 
     /// Returns true if the two records are equal apart from their marks.
     func agrees(with other: ArcRecord) -> Bool {
         epoch == other.epoch && minVersion == other.minVersion
-            && minChosenVersion == other.minChosenVersion
+            && minBackedUpVersion == other.minBackedUpVersion
     }
 }

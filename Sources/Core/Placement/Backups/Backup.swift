@@ -1,7 +1,7 @@
 // An owner's backup node, as recorded in the table.
 public import Primitives
 
-/// The assignment of one owner's chosen keys to the node that backs them up.
+/// The assignment of one owner's backed-up keys to their backup node.
 public struct Backup: Hashable, Sendable {
     /// The member that owns the keys.
     public var owner: NodeID

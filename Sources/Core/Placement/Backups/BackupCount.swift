@@ -1,7 +1,7 @@
 // The result of asking a backup node for an owner's items.
 package import Primitives
 
-/// A number of chosen items, and of those among them that their backup node lacks.
+/// A number of backed-up items, and of those among them that their backup node lacks.
 public struct BackupCount: Equatable, Sendable {
     /// The items that the owner has.
     public var items = 0

@@ -1,7 +1,7 @@
 // The setting `kiln backup`.
 public import Primitives
 
-/// The prefixes of the keys that a cluster backs up, which are called the chosen keys.
+/// The prefixes of the keys that a cluster backs up.
 public struct BackupList: Hashable, Sendable {
     /// The maximum number of prefixes.
     public static let limit = 16
@@ -10,25 +10,25 @@ public struct BackupList: Hashable, Sendable {
 
     struct Entry: Hashable, Sendable {
         var prefix: [UInt8]
-        /// The version below which items were forgotten before their keys were chosen.
+        /// The version below which items were discarded before their keys were backed up.
         var floor = Version.lowest
-        /// The address bounds from before the keys were chosen, which keep hiding their values.
+        /// The address bounds from before the keys were backed up, which keep hiding their values.
         var hidden = AddressBounds()
     }
 
     /// The prefixes, in the order in which they were added.
     var entries: [Entry] = []
 
-    /// Creates the list of a new cluster; the empty prefix chooses every key.
+    /// Creates the list of a new cluster; the empty prefix covers every key.
     public init(_ prefixes: [[UInt8]] = []) { add(prefixes, floor: .lowest) }
 
-    /// True if no key is chosen.
+    /// True if no key is backed up.
     public var isEmpty: Bool { entries.isEmpty }
 
     /// The prefixes, in the order in which they were added.
     public var prefixes: [[UInt8]] { entries.map(\.prefix) }
 
-    /// Returns true if a key is chosen.
+    /// Returns true if a key is backed up.
     public func contains(_ key: RawSpan) -> Bool { floor(of: key) != nil }
 
     /// Returns the lowest floor of the prefixes that choose a key; nil if none does.
@@ -42,7 +42,7 @@ public struct BackupList: Hashable, Sendable {
         }
     }
 
-    /// Returns the epoch before which a node's address hides a key's values; nil if not chosen.
+    /// Returns the epoch before which a node's address hides a key's values; nil without a backup.
     public func addressBound(of key: RawSpan, at node: NodeID) -> UInt64? {
         key.withUnsafeBytes { key in
             for entry in entries where key.starts(with: entry.prefix) {
@@ -52,7 +52,7 @@ public struct BackupList: Hashable, Sendable {
         }
     }
 
-    /// Returns the index of the longest prefix that chooses a key, under which it is counted.
+    /// Returns the index of the longest prefix that covers a key, under which it is counted.
     public func index(of key: RawSpan) -> Int? {
         key.withUnsafeBytes { key in
             entries.indices.lazy.filter { key.starts(with: entries[$0].prefix) }

@@ -14,7 +14,7 @@ struct BackupPiece {
     var backups: BackedUpArc
 
     var mark: ArcMark { backups.mark }
-    /// True between a hand-off's switch and its end, when no node changes the chosen keys.
+    /// True between a hand-off's switch and its end, when no node changes the backed-up keys.
     var isSwitched: Bool { handOff?.phase == .switched }
 
     /// The roles, and the source of a switched hand-off, which has all items too.

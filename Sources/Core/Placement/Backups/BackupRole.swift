@@ -1,7 +1,7 @@
 // The backup nodes of each arc, as recorded in the table.
 public import Primitives
 
-/// One node's duty to store an arc's chosen items, and to confirm every change of them.
+/// One node's duty to store an arc's backed-up items, and to confirm every change of them.
 public struct BackupRole: Hashable, Sendable {
     /// The extent to which the node has the arc's items.
     public enum State: UInt8, Sendable {

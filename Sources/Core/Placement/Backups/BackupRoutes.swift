@@ -1,7 +1,7 @@
 // The part of a routing table that exists only in a cluster with backups.
 public import Primitives
 
-/// The nodes on which a chosen key is backed up.
+/// The nodes on which a key is backed up.
 public struct BackupPlace: Equatable, Sendable {
     /// The index of the member that sends the key's changes; nil if a hand-off's source has gone.
     public let sender: Int?
@@ -30,11 +30,11 @@ final class MovingArcs: Sendable {
     }
 }
 
-/// Looks up the minimum versions and the backups of chosen keys.
+/// Looks up the minimum versions and the backups of backed-up keys.
 @usableFromInline
 final class BackupRoutes: Sendable {
     let list: BackupList
-    /// The lowest valid version of chosen keys in each arc.
+    /// The lowest valid version of backed-up keys in each arc.
     private let minVersions: [Version]
     private let hasRoles: Bool
     /// The marks of the table's pieces; nil if the pieces are its arcs.
@@ -44,7 +44,7 @@ final class BackupRoutes: Sendable {
     /// The nodes to which each member sends items, in member order.
     let nodes: [[NodeID]]
 
-    /// Returns nil if the topology chooses no keys.
+    /// Returns nil if the topology backs up no keys.
     init?(_ topology: Topology) {
         guard !topology.ring.backups.isEmpty else { return nil }
         let arcs = topology.layout.marks
@@ -85,20 +85,20 @@ final class BackupRoutes: Sendable {
 
 extension RoutingTable {
     /// Returns true if the cluster backs up a key, even if it cannot do so at the moment.
-    public func isChosen(_ key: RawSpan) -> Bool { backups?.list.contains(key) == true }
+    public func isBackedUp(_ key: RawSpan) -> Bool { backups?.list.contains(key) == true }
 
     /// Returns true if a hand-off moves a key.
     public func isMoving(_ key: RawSpan, _ hash: KeyHash) -> Bool {
         moving?.arcs.contains(key, hash) == true
     }
 
-    /// Returns the nodes on which a key is backed up; nil if it is not chosen.
+    /// Returns the nodes on which a key is backed up; nil if it has no backed-up prefix.
     public func backup(of key: RawSpan, _ hash: KeyHash) -> BackupPlace? {
         guard let backups, backups.list.contains(key) else { return nil }
         return backups.place(of: key, hash, in: self)
     }
 
-    /// The nodes to which each member sends its chosen items, in member order.
+    /// The nodes to which each member sends its backed-up items, in member order.
     public var backupNodes: [[NodeID]] { backups?.nodes ?? topology.members.map { _ in [] } }
 
     /// The roles for which this node has to send all items.

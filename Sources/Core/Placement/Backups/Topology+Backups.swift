@@ -11,7 +11,7 @@ struct Promotion {
 }
 
 extension Topology {
-    /// Returns the backup of a member's chosen keys.
+    /// Returns the backup of a member's backed-up keys.
     public func backup(of owner: NodeID) -> Backup? { backups.first { $0.owner == owner } }
 
     /// Returns the topology with another list of prefixes, or nil if the list stays the same.
@@ -23,13 +23,13 @@ extension Topology {
         var (ring, records) = (ring, records)
         ring.backups.entries.removeAll { removed.contains($0.prefix) }
         if ring.backups.isEmpty {
-            for index in records.indices { records[index].minChosenVersion = nil }
+            for index in records.indices { records[index].minBackedUpVersion = nil }
         }
         // The lower minimum version must not revive the items of a new prefix.
-        let floor = records.filter { $0.minChosenVersion != nil }.map(\.minVersion).max()
+        let floor = records.filter { $0.minBackedUpVersion != nil }.map(\.minVersion).max()
         ring.backups.add(added, floor: floor ?? .lowest, hidden: addressBounds)
         guard ring != self.ring, mayChangeBackupList else { return nil }
-        // A hand-off leaves the chosen keys to the backups, so it needs one list throughout.
+        // A hand-off leaves the backed-up keys to the backups, so it needs one list throughout.
         let handOffs = hasBackupRoles ? [] : handOffs
         return try Topology(
             epoch: epoch + 1, ring: ring, members: members, overrides: overrides,
@@ -37,7 +37,7 @@ extension Topology {
             after: self)
     }
 
-    /// False in the moment in which chosen keys change their owner.
+    /// False in the moment in which backed-up keys change their owner.
     public var mayChangeBackupList: Bool {
         !hasBackupRoles || handOffs.allSatisfy { $0.phase == .copying }
     }
@@ -158,7 +158,7 @@ extension Topology {
 
     // MARK: Steps that wait for backups
 
-    /// Returns true if the target and the backup nodes of a hand-off have all chosen items.
+    /// Returns true if the target and the backup nodes of a hand-off have all backed-up items.
     public func hasBackedUp(_ handOff: HandOff) -> Bool {
         !hasBackupRoles
             || backupPieces.allSatisfy { piece in

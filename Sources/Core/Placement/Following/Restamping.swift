@@ -16,8 +16,8 @@ public struct Restamping: Equatable, Sendable {
     /// item.
     init?(_ records: [ArcRecord]) {
         guard let floor = records.map(\.minVersion).max(),
-            let chosen = records.map(\.lowestVersion).max(),
-            records.contains(where: { $0.minVersion < floor || $0.lowestVersion < chosen })
+            let backedUp = records.map(\.lowestVersion).max(),
+            records.contains(where: { $0.minVersion < floor || $0.lowestVersion < backedUp })
         else { return nil }
         self.floor = floor
         epoch = records.reduce(0) { max($0, $1.lastChange) }

@@ -64,7 +64,7 @@ extension Topology {
 
     /// Ends a hand-off whose target will never receive the source's last writes.
     ///
-    /// In the returned topology, the target owns the arcs but only their chosen items are valid.
+    /// In the returned topology, the target owns the arcs but only their backed-up items are valid.
     /// Returns nil unless hand-off `id` is in the `switched` phase.
     ///
     /// - Throws: ``PlacementError`` if a limit is exceeded or epochs are exhausted.

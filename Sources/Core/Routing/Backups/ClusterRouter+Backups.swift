@@ -6,8 +6,8 @@ import Primitives
 extension ClusterRouter {
     /// Returns true if the cluster backs up a key, so that its commands wait for an owner.
     @inline(__always)
-    public func isChosen(_ key: UnsafeRawBufferPointer) -> Bool {
-        precautions.contains(.backups) && backups.chosen.contains(key.bytes)
+    public func isBackedUp(_ key: UnsafeRawBufferPointer) -> Bool {
+        precautions.contains(.backups) && backups.prefixes.contains(key.bytes)
     }
 
     /// True while the node sends or keeps backups, or is giving them up.

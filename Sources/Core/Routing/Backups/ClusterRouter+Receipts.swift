@@ -1,4 +1,4 @@
-// The owner's side of a forwarded write of a chosen key; `Forwarder+Repeats` has the sender's.
+// The owner's side of a forwarded write of a backed-up key; `Forwarder+Repeats` has the sender's.
 //
 // 1. The write leaves a receipt, which reaches the backup nodes together with the key's state.
 // 2. A repeated write gets the reply in its receipt, or else runs.
@@ -14,7 +14,7 @@ extension ClusterRouter {
     /// Returns the ID of the receipt that a command leaves; nil if it leaves none.
     func receiptID(of command: KeyedCommand, _ connection: RoutedConnection) -> UInt64? {
         guard connection.isPeer, let served, !served.isUnordered, !command.isPart,
-            command.parsed.mayChangeItem, isChosen(command.key)
+            command.parsed.mayChangeItem, isBackedUp(command.key)
         else { return nil }
         return backups.servedRepeat?.id
             ?? RepeatedWrite.id(

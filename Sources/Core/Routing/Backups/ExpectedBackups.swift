@@ -1,6 +1,6 @@
 // A node starts with the table of its snapshot, which may be older than the list of backups.
 //
-// By that table, a read of a chosen key would miss, and a write would get a soft answer whose owed
+// By that table, a read of a backed-up key would miss, and a write would get a soft answer whose owed
 // delete destroys the item. So these commands wait until the node has caught up.
 import Placement
 import Primitives
@@ -20,13 +20,13 @@ struct ExpectedBackups {
 }
 
 extension ClusterRouter {
-    /// Returns true if a key is probably chosen, although this loop's table does not list it.
+    /// Returns true if a key is probably backed up, although this loop's table does not list it.
     @inline(never)
-    public func isExpectedAsChosen(_ key: UnsafeRawBufferPointer) -> Bool {
+    public func isExpectedAsBackedUp(_ key: UnsafeRawBufferPointer) -> Bool {
         outages.isReopening
             && (now.instant < backups.expected.replayEnd
                 || backups.expected.list.contains(key.bytes))
-            && !isChosen(key)
+            && !isBackedUp(key)
     }
 
     /// Pauses a client briefly, or returns false if commands have waited as long as for an owner.

@@ -1,4 +1,4 @@
-// Forwards commands on chosen keys, which get no invented answers:
+// Forwards commands on backed-up keys, which get no invented answers:
 //
 // 1. A command that no node has executed waits for an owner for up to 5 s, and then gets an error.
 // 2. A read goes to the backup node while the owner is lost, silent or without a lease.
@@ -11,12 +11,12 @@ import Primitives
 extension PendingRequest {
     /// True if the request waits for an owner, and gets neither a soft answer nor an owed delete.
     func waitsForOwner(_ faults: borrowing FaultState) -> Bool {
-        isChosen && !(faults.answersSoftly && !isRepeat && (verb == .delete || verb == .metaDelete))
+        isBackedUp && !(faults.answersSoftly && !isRepeat && (verb == .delete || verb == .metaDelete))
     }
 }
 
 extension Forwarder {
-    /// Decides when and where a request on a chosen key is sent again; false if it must fail.
+    /// Decides when and where a request on a backed-up key is sent again; false if it must fail.
     ///
     /// `failed` is the link over which the request was not executed, if it came as far as that.
     mutating func prepareWait(
@@ -82,8 +82,8 @@ extension Forwarder {
         return true
     }
 
-    /// Handles a request on a chosen key that was sent and will get no reply.
-    mutating func lose(chosen request: PendingRequest, on link: UnsafeMutablePointer<Link>, _ responder: inout Responder) {
+    /// Handles a request on a backed-up key that was sent and will get no reply.
+    mutating func lose(backedUp request: PendingRequest, on link: UnsafeMutablePointer<Link>, _ responder: inout Responder) {
         guard request.line >= 0 else { return responder.fail(request, isKnown: false) }
         let (text, sending) = link.pointee.lines.take(request.line)
         let isRepeated =

@@ -1,4 +1,4 @@
-// Sends a write of a chosen key again if it got no reply; `ClusterRouter+Receipts` answers it.
+// Sends a write of a backed-up key again if it got no reply; `ClusterRouter+Receipts` answers it.
 //
 // 1. A write is repeated only after the deadline of its previous attempt.
 // 2. It is not repeated once its client has written the key again, or has given up.
@@ -41,7 +41,7 @@ extension Forwarder {
     /// timeout.
     @inline(never)
     mutating func prepare(
-        chosenWrite request: inout PendingRequest, _ text: UnsafeRawBufferPointer,
+        backedUpWrite request: inout PendingRequest, _ text: UnsafeRawBufferPointer,
         over link: UnsafeMutablePointer<Link>, _ open: UnsafeMutablePointer<OpenLink>
     ) -> Instant {
         var latest = request.deadline - PendingRequest.turnMargin

@@ -1,4 +1,4 @@
-// Backups keep chosen keys through the loss of their owner.
+// Backups keep the keys with certain prefixes through the loss of their owner.
 //
 //     owner        execute ─▶ hold the reply ─▶ the shard's loop sends the key's state
 //     backup node  stores it ─▶ confirms
@@ -22,7 +22,7 @@ struct LoopBackups {
     /// The plan of the loop's table; nil unless the node has backups or is giving them up.
     private(set) var plan: BackupPlan?
     /// The plan's prefixes; reading them through the plan would copy its table for each command.
-    private(set) var chosen = BackupList()
+    private(set) var prefixes = BackupList()
     var stream = BackupStream()
     var awaited = AwaitedChanges()
     var expected = ExpectedBackups()
@@ -39,7 +39,7 @@ struct LoopBackups {
     var servedRepeat: RepeatedWrite?
     /// The number of reads that this loop has taken as a backup node.
     var readCount: UInt64 = 0
-    /// The time until which chosen keys wait, because the previous process's items are loading.
+    /// The time until which backed-up keys wait, because the previous process's items are loading.
     private(set) var loadingUntil: Instant?
 
     /// Returns the time by which this loop must send or release again.
@@ -57,7 +57,7 @@ struct LoopBackups {
         if plan == nil, Self.isLoading(host) {
             loadingUntil = host.now + Self.loadingTime
         }
-        (plan, chosen) = (next, table.topology.ring.backups)
+        (plan, prefixes) = (next, table.topology.ring.backups)
         stream.install(next)
     }
 

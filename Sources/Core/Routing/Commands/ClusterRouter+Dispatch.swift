@@ -92,14 +92,14 @@ extension ClusterRouter {
             if let result { return .answered(result, isFromRegion: true) }
         }
         let queue = queue(of: &connection)
-        let isChosen = isChosen(command.key)
+        let isBackedUp = isBackedUp(command.key)
         // Only the owner knows of a fill, so a read that may need the backup node waits for none.
-        if let fillMilliseconds, fillMilliseconds > 0, !isChosen,
+        if let fillMilliseconds, fillMilliseconds > 0, !isBackedUp,
             awaitFill(command, milliseconds: fillMilliseconds, of: queue, behind: &reply)
         {
             return .awaitsFill
         }
-        if command.waitsForFill, !isChosen,
+        if command.waitsForFill, !isBackedUp,
             awaitFill(command.parsed, command.text, lostFrom: nil, of: queue, behind: &reply)
         {
             return .awaitsFill
@@ -107,7 +107,7 @@ extension ClusterRouter {
         if case .retrieval(let verb, let exptime, isPart: false) = command.form {
             var sent = PeerCommand(verb, command.hash, ForwardFailure(verb, isPart: false))
             sent.isToHolder = isToHolder
-            sent.isChosen = isChosen
+            sent.isBackedUp = isBackedUp
             let text =
                 line
                 ?? self.line.loneKey.line(of: command.key, command.hash, verb, exptime: exptime)
@@ -126,17 +126,17 @@ extension ClusterRouter {
     ) {
         let key = command.key
         let hash = command.hash
-        let isChosen = isChosen(command.key)
+        let isBackedUp = isBackedUp(command.key)
         switch command.form {
         case .retrieval(let verb, let exptime, _):
             gather(
-                key, hash, verb, exptime: exptime, isChosen: isChosen, for: member, of: connection,
+                key, hash, verb, exptime: exptime, isBackedUp: isBackedUp, for: member, of: connection,
                 behind: &reply)
         case .text(let received), .plainMetaGet(let received):
             let input = received.input
             var sent = PeerCommand(received.command.pointee, hash, in: input.bytes)
             sent.isToHolder = isToHolder
-            sent.isChosen = isChosen
+            sent.isBackedUp = isBackedUp
             forward(sent, received.text, to: member, of: connection, behind: &reply)
         case .binary(let received, let head):
             let verb = received.command.pointee.verb
@@ -149,7 +149,7 @@ extension ClusterRouter {
                 head.pointee.opcode.verb ?? verb, hash,
                 verb == .gets && !isText ? .metaMiss : ForwardFailure(received.command.pointee))
             sent.isToHolder = isToHolder
-            sent.isChosen = isChosen
+            sent.isBackedUp = isBackedUp
             sent.mayFill = received.command.pointee.becomesMetaGet(isText: isText)
             forward(sent, text.unsafeBytes, to: member, of: connection, behind: &reply)
         }

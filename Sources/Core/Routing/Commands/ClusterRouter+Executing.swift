@@ -60,7 +60,7 @@ extension ClusterRouter {
         let place = KeyPlace(ServeGate.verdict(gate, key.bytes, hash), isPeer: isPeer)
         guard precautions.contains(.backups) else { return place }
         // A miss would be wrong if the item is yet to be loaded.
-        if case .here = place, backups.loadingUntil != nil, isChosen(key) { return .unsettled }
+        if case .here = place, backups.loadingUntil != nil, isBackedUp(key) { return .unsettled }
         guard case .moved = place, isRead, backups.isAskedAsBackup, backups.loadingUntil == nil
         else { return place }
         return Self.placeAsBackupNode(gate, key, hash)
@@ -113,7 +113,7 @@ extension ClusterRouter {
         return bound == 0 ? 0 : max(bound, groupBound(of: key, isPeer: connection.isPeer))
     }
 
-    /// Like ``ordinaryBound(of:_:)``, but only outages from before its backup hide a chosen key.
+    /// Like ``ordinaryBound(of:_:)``, but only outages from before its backup hide a backed-up key.
     public func addressBound(of connection: RoutedConnection, _ key: UnsafeRawBufferPointer)
         -> UInt64
     {
@@ -169,7 +169,7 @@ extension ClusterRouter {
         if values.isForced {
             shard.store.demote(command.key.bytes, hash: command.hash, at: now.instant)
         }
-        guard isChosen(command.key) || shard.backups.source.covers(command.key.bytes, command.hash)
+        guard isBackedUp(command.key) || shard.backups.source.covers(command.key.bytes, command.hash)
         else {
             return nil
         }
@@ -266,7 +266,7 @@ extension ClusterRouter {
     /// Returns the description that a command's reply slot keeps.
     private func describe(_ command: KeyedCommand) -> PeerCommand {
         var described = command.described
-        described.isChosen = isChosen(command.key)
+        described.isBackedUp = isBackedUp(command.key)
         return described
     }
 

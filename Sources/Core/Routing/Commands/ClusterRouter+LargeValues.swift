@@ -132,7 +132,7 @@ extension ClusterRouter {
         if let request { reply.translate(from: start, request.head, key: key) }
         guard let needs else { return .executed }
         var write = PeerCommand(command.verb, hash, ForwardFailure(command))
-        write.isChosen = key.withUnsafeBytes { isChosen($0) }
+        write.isBackedUp = key.withUnsafeBytes { isBackedUp($0) }
         let response = key.withUnsafeBytes { key in
             request.map { AwaitedResponse($0.head, key: key) }
         }
@@ -150,7 +150,7 @@ extension ClusterRouter {
         to place: KeyPlace?, of connection: inout RoutedConnection, behind reply: inout ReplyBuffer
     ) -> ClientUpload.End {
         var write = PeerCommand(command.verb, hash, ForwardFailure(command))
-        write.isChosen = key.withUnsafeBytes { isChosen($0) }
+        write.isBackedUp = key.withUnsafeBytes { isBackedUp($0) }
         let queued = connection.queue
         let route = place.map {
             chooseRoute([command], key.span.bytes, hash, $0, isAlone: false, of: queued)
@@ -196,7 +196,7 @@ extension ClusterRouter {
         // Only these commands replace a value unconditionally.
         let replaces = command.verb == .set || command.verb == .metaSet
         var deletion = PeerCommand(.metaDelete, hash, .silent)
-        deletion.isChosen = isChosen(key)
+        deletion.isBackedUp = isBackedUp(key)
         let place = place(key, hash, isRead: false, isPeer: connection.isPeer)
         guard case .here(let notBefore) = place else {
             // With soft answers, the deletion is owed if the key has no owner now.

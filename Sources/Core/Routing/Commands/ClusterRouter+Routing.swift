@@ -45,7 +45,7 @@ extension ClusterRouter {
         switch place {
         case .paused: return nil
         case .withheld where waitsForFirstTable(&connection): return nil
-        case .unsettled where !connection.isPeer && isExpectedAsChosen(key):
+        case .unsettled where !connection.isPeer && isExpectedAsBackedUp(key):
             return waitsForCurrentTable(&connection) ? nil : .refused(.withheld)
         default: break
         }
@@ -72,7 +72,7 @@ extension ClusterRouter {
 
     /// Pauses a client briefly and returns true if this node has just started and has no table.
     ///
-    /// The table says whether the key is chosen, and whether a write may get a soft answer.
+    /// The table says whether the key is backed up, and whether a write may get a soft answer.
     @inline(never)
     private mutating func waitsForFirstTable(_ connection: inout RoutedConnection) -> Bool {
         guard gate == nil, !connection.isPeer, forwarder.faults.isStarting(at: now.instant) else {
@@ -88,7 +88,7 @@ extension ClusterRouter {
     private mutating func waitsForReturn(
         _ key: UnsafeRawBufferPointer, _ hash: KeyHash, _ connection: inout RoutedConnection
     ) -> Bool {
-        guard let gate, !connection.isPeer, !isChosen(key),
+        guard let gate, !connection.isPeer, !isBackedUp(key),
             outages.returnWait.holds(
                 key.bytes, hash, ServeGate.verdict(gate, key.bytes, hash), at: now.instant)
         else { return false }
@@ -132,7 +132,7 @@ extension ClusterRouter {
         // A node that is not a member, but owes a delete, stands for itself after the last member.
         let own = gate.pointee.table.ownIndex ?? gate.pointee.table.topology.members.count
         let isChange = ForwardFailure(command.pointee).isOfChange
-        if isChosen(key), isChange || !(barrier.isInFlight && barrier.covers(key)) {
+        if isBackedUp(key), isChange || !(barrier.isInFlight && barrier.covers(key)) {
             return .member(own, isToHolder: false)
         }
         // A write waits until this node may serve its key, whereas a read misses at once.

@@ -160,7 +160,7 @@ struct DeferredCommands: ~Copyable {
         guard let queue = responder.replies.connections.find(reply.connection) else { return }
         var reply = reply
         if reply.request == nil { reply.slot = responder.reserveReply(reply.command.hash, queue) }
-        if reply.request == nil && reply.command.isChosen && reply.command.failure.isOfChange {
+        if reply.request == nil && reply.command.isBackedUp && reply.command.failure.isOfChange {
             queue.pointee.keys.noteWrite(reply.command.hash, slot: reply.slot)
         }
         queue.pointee.deferred.append(DeferredCommand(hash: reply.command.hash, ticket: ticket))

@@ -29,7 +29,7 @@ extension Forwarder {
         let request = PendingRequest(
             command, of: connection, slot: queue.pointee.expect(echo: command.echo),
             isUnordered: isUnordered, at: now)
-        if command.isChosen && command.failure.isOfChange {
+        if command.isBackedUp && command.failure.isOfChange {
             queue.pointee.keys.noteWrite(command.hash, slot: request.slot)
         }
         assign(request, text, to: member, queue, &responder)
@@ -159,9 +159,9 @@ extension Forwarder {
     ) {
         var request = request
         var latest = request.deadline - PendingRequest.turnMargin
-        if request.isChosen, request.failure.isOfChange, request.waitsForOwner(faults) {
-            latest = prepare(chosenWrite: &request, text, over: link, open)
-        } else if (request.failure.mayBeSoft || request.isChosen)
+        if request.isBackedUp, request.failure.isOfChange, request.waitsForOwner(faults) {
+            latest = prepare(backedUpWrite: &request, text, over: link, open)
+        } else if (request.failure.mayBeSoft || request.isBackedUp)
             && request.line == PendingRequest.noLine
         {
             let deadline = faults.steadyTime + (request.deadline - now)
@@ -193,7 +193,7 @@ extension Forwarder {
         if isLarge { return }
         output.append(unsafe: text)
         guard request.isUnordered && request.failure == .end && !request.waitsForFill,
-            !request.isChosen
+            !request.isBackedUp
         else {
             return
         }

@@ -2,7 +2,7 @@
 //
 // A refusal includes the request's text, so the forwarding node need not keep it. Retries cover two
 // cases: the forwarding node's table is out of date, or the new owner must wait until the previous
-// owner has stopped serving. A request that got no reply is resent only if its key is chosen.
+// owner has stopped serving. A request that got no reply is resent only if its key is backed up.
 //
 // Commands on the same connection and key stay in order. A write is resent only when none of them
 // is in flight, and later commands are resent only after the write is answered. If the owner has

@@ -33,7 +33,7 @@ public struct Forwarder: ~Copyable {
     @usableFromInline var routed = RoutedCommands()
     /// The state that decides whether a write without an owner waits or fails.
     var faults = FaultState()
-    /// The writes of chosen keys that are being repeated.
+    /// The writes of backed-up keys that are being repeated.
     var repeats = RepeatedWrites()
     /// The holders that recently refused a read because they had no copy.
     var refusals = HolderRefusals()

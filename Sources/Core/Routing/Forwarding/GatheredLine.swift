@@ -76,8 +76,8 @@ struct GatheredLine: ~Copyable {
     private(set) var connection: ConnectionNumber?
     /// True for `gat` and `gats`, which modify the items they read.
     private var changes = false
-    /// True if the line holds one chosen key, which travels alone so that it can be sent again.
-    var isChosen = false
+    /// True if the line holds one backed-up key, which travels alone so that it can be sent again.
+    var isBackedUp = false
     /// True if the line holds one key, whose read must follow a pending write on its connection.
     var isOrdered = false
     /// The order in which the client listed the keys.
@@ -97,14 +97,14 @@ struct GatheredLine: ~Copyable {
 
     /// Returns true if the keys gathered so far must be sent before another is added.
     ///
-    /// A chosen key travels alone, because it may have to go to a backup node. So do each key of a
+    /// A backed-up key travels alone, because it may have to go to a backup node. So do each key of a
     /// `gat` or `gats` and a key that follows its own write, because only single-key commands can
     /// wait for an invalidation at the owner. The gathered keys may also be left over from a
     /// connection that closed in the middle of a command.
     func mustSend(before member: Int, isAlone: Bool, of next: ConnectionNumber) -> Bool {
         connection != nil
             && (changes && texts[member].keyCount > 0 || connection != next || isAlone
-                || isChosen || isOrdered)
+                || isBackedUp || isOrdered)
     }
 
     /// Adds a key to the batch that is sent to its owner at the end of the command line.
@@ -149,7 +149,7 @@ struct GatheredLine: ~Copyable {
         for member in texts.indices where texts[member].keyCount > 0 {
             var command = PeerCommand(
                 changes ? .gat : .get, texts[member].hash, changes ? .close : .nothing)
-            command.isChosen = isChosen
+            command.isBackedUp = isBackedUp
             let isUnordered = !changes && !isOrdered
             forwarder.recordKey(command, queue, isUnordered: isUnordered)
             let keyCount = texts[member].keyCount
@@ -158,7 +158,7 @@ struct GatheredLine: ~Copyable {
                 isPart: true, isUnordered: isUnordered, keyCount: keyCount,
                 part: slot == nil ? PendingRequest.noPart : texts[member].part, at: forwarder.now)
             request.keyBits = texts[member].keyBits
-            if isChosen && changes {
+            if isBackedUp && changes {
                 queue.pointee.keys.noteWrite(command.hash, slot: request.slot)
             }
             texts[member].end()

@@ -53,10 +53,10 @@ struct PendingRequest: Sendable {
     let waitsForFill: Bool
 
     /// True if the request is for one key, which the cluster backs up.
-    var isChosen: Bool
+    var isBackedUp: Bool
     var fallback = Fallback.none
 
-    /// The way in which a request on a chosen key is sent after its owner has failed.
+    /// The way in which a request on a backed-up key is sent after its owner has failed.
     enum Fallback {
         case none
         /// The read goes to the key's backup node.
@@ -94,7 +94,7 @@ struct PendingRequest: Sendable {
         isToHolder = command.isToHolder
         mayFill = command.mayFill
         waitsForFill = command.waitsForFill
-        isChosen = command.isChosen
+        isBackedUp = command.isBackedUp
     }
 
     /// The time at which the client's command started.
@@ -143,7 +143,7 @@ struct PendingRequest: Sendable {
 
     /// Returns true if the two requests may share a key; false positives are possible.
     func mayShareKey(with other: PendingRequest) -> Bool {
-        if isChosen || other.isChosen { return isChosen == other.isChosen && hash == other.hash }
+        if isBackedUp || other.isBackedUp { return isBackedUp == other.isBackedUp && hash == other.hash }
         if max(readCount, keyCount, other.readCount, other.keyCount) == 1 {
             return hash == other.hash
         }
@@ -198,7 +198,7 @@ public struct PeerCommand: Sendable {
     /// True if the command waits when another client holds the fill lease.
     var waitsForFill = false
     /// True if the cluster backs up the key.
-    var isChosen = false
+    var isBackedUp = false
     /// The flags that any reply to a meta get must echo.
     public var echo: [UInt8]?
 

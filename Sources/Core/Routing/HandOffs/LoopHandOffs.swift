@@ -149,7 +149,7 @@ public struct LoopHandOffs {
         let former = incoming?.handOff.id
         let table = own.table
         let count = shards.count
-        let chosen = table.topology.hasBackupRoles ? table.topology.ring.backups : BackupList()
+        let backedUp = table.topology.hasBackupRoles ? table.topology.ring.backups : BackupList()
         shards.forEach(of: loop, among: loops) { shard in
             for departure in ended { shard.endHandOff(departure.id) }
             if let former, former != own.incoming?.handOff.id {
@@ -157,7 +157,7 @@ public struct LoopHandOffs {
             }
             for item in own.outgoing {
                 shard.beginHandOff(
-                    item.handOff.id, item.arcs, without: chosen,
+                    item.handOff.id, item.arcs, without: backedUp,
                     inheritedSince: item.inheritedSince, of: count)
             }
             if let item = own.incoming, item.handOff.phase == .copying {

@@ -7,9 +7,8 @@
 //     waiting for an owner ───────────────────────────────────▶ never sent, and a delete is owed
 //     sent to a stalled owner ────────────────────────────────▶ a delete is sent right behind it
 //
-// A chosen key is never deleted for this reason: it keeps its old value, and a write that is
-// in flight has a short deadline instead. A
-// `cas` cannot replace a newer value, so it runs as usual.
+// A backed-up key is never deleted for this reason: it keeps its old value, and a write that is in
+// flight has a short deadline instead. A `cas` cannot replace a newer value, so it runs as usual.
 //
 // Many clients close right after a write without waiting for the reply, so a hang-up alone proves
 // nothing. It counts only after a wait in which a client may have timed out.
@@ -17,7 +16,7 @@ public import MemcacheProtocol
 public import Primitives
 
 /// The writes of a connection that must not be sent any more.
-enum Abandonment { case none, chosen, all }
+enum Abandonment { case none, backedUp, all }
 
 /// Detects that an event loop has stalled for so long that its clients may have timed out.
 public struct StallWatch: Sendable {
@@ -118,8 +117,8 @@ extension LoopOutages {
         if hasGivenUp || isInOutage {
             responder.waits.parked.giveUpWrites(of: connection, at: now)
         }
-        if forwarder.hasChosenWrite(of: connection, since: outageStart, responder) {
-            queue.pointee.abandoned = .chosen
+        if forwarder.hasBackedUpWrite(of: connection, since: outageStart, responder) {
+            queue.pointee.abandoned = .backedUp
         }
         guard hasGivenUp else { return false }
         queue.pointee.abandoned = .all
@@ -132,13 +131,13 @@ extension LoopOutages {
 }
 
 extension Forwarder {
-    /// Returns true if a connection's write of a chosen key has been on its way since `time`.
+    /// Returns true if a connection's write of a backed-up key has been on its way since `time`.
     ///
     /// A `noreply` write does not count, because its client has not been waiting for it.
-    fileprivate func hasChosenWrite(of connection: ConnectionNumber, since time: Instant, _ responder: borrowing Responder) -> Bool {
+    fileprivate func hasBackedUpWrite(of connection: ConnectionNumber, since time: Instant, _ responder: borrowing Responder) -> Bool {
         guard faults.hasBackups else { return false }
         func isWaiting(_ request: PendingRequest) -> Bool {
-            request.connection == connection && request.isChosen && request.failure == .error
+            request.connection == connection && request.isBackedUp && request.failure == .error
                 && request.beganAt <= time
         }
         var isFound = responder.waits.parked[.owner].contains { isWaiting($0.request) }
@@ -155,7 +154,7 @@ extension Forwarder {
         line: [UInt8], began: Instant, end: Instant
     )] {
         func isValue(_ request: PendingRequest) -> Bool {
-            request.connection == connection && request.verb.hasDataBlock && !request.isChosen
+            request.connection == connection && request.verb.hasDataBlock && !request.isBackedUp
         }
         var found = responder.waits.parked.all.filter { $0.link != nil && isValue($0.request) }
             .map {

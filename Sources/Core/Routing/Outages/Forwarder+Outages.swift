@@ -9,7 +9,7 @@ extension Forwarder {
         isWhole: Bool = true, _ responder: inout Responder
     ) -> Bool {
         let isHeld =
-            (request.isChosen || faults.answersSoftly && request.failure.mayBeSoft)
+            (request.isBackedUp || faults.answersSoftly && request.failure.mayBeSoft)
             && keepForRetry(request, Array(text), epoch: 0, failedOn: link, isWhole: isWhole, &responder)
         if !isHeld { responder.fail(request, isKnown: true) }
         return isHeld
@@ -33,7 +33,7 @@ extension Forwarder {
         guard request.line != PendingRequest.owedDelete else {
             return faults.deleteResults.append((request.slot, nil))
         }
-        if request.waitsForOwner(faults) { return lose(chosen: request, on: link, &responder) }
+        if request.waitsForOwner(faults) { return lose(backedUp: request, on: link, &responder) }
         guard let write = link.pointee.doubt(request, parser),
             faults.admitsWrite(isNew: false, at: now), responder.park(write)
         else { return responder.fail(request, isKnown: false) }

@@ -85,12 +85,12 @@ struct LoopOutages {
 
     private mutating func intercept(_ retry: ParkedCommand, _ forwarder: inout Forwarder, _ responder: inout Responder) -> Bool {
         let request = retry.request
-        guard request.failure.isOfChange || request.isChosen, responder.isWanted(retry) else {
+        guard request.failure.isOfChange || request.isBackedUp, responder.isWanted(retry) else {
             return false
         }
         let queue = responder.replies.connections.find(request.connection)
         let hasGivenUp = queue?.pointee.hasGivenUp == true
-        if request.isChosen, request.verb.hasDataBlock || request.isRepeat,
+        if request.isBackedUp, request.verb.hasDataBlock || request.isRepeat,
             queue?.pointee.abandoned != Abandonment.none
         {
             responder.fail(request, isKnown: true)

@@ -89,7 +89,7 @@ extension Forwarder {
         }
         let doubtful = faults.hasBackups ? doubtfulWrites() : []
         if faults.hasBackups {
-            writes += chosenWrites(responder).map {
+            writes += backedUpWrites(responder).map {
                 ($0, now - $0.beganAt >= Outage.deleteWait)
             }
         }
@@ -119,20 +119,20 @@ extension Forwarder {
         }
     }
 
-    /// Returns the writes of chosen keys whose owner has fallen silent, and which may get an error.
+    /// Returns the writes of backed-up keys whose owner has fallen silent, and which may get an error.
     private func doubtfulWrites() -> Set<Slot> {
         var slots: Set<Slot> = []
         for number in links.active {
             guard let open = links[number]?.pointee.state.open,
                 open.pointee.watch.silence >= Outage.writeWait / 2
             else { continue }
-            open.pointee.forEach { if $0.isChosen { slots.insert(Slot($0)) } }
+            open.pointee.forEach { if $0.isBackedUp { slots.insert(Slot($0)) } }
         }
         return slots
     }
 
-    /// Returns the writes of chosen keys that have long waited for an owner or its backup node.
-    private func chosenWrites(_ responder: borrowing Responder) -> [PendingRequest] {
+    /// Returns the writes of backed-up keys that have long waited for an owner or its backup node.
+    private func backedUpWrites(_ responder: borrowing Responder) -> [PendingRequest] {
         let time = now - Outage.writeWait
         var writes = responder.waits.replies.requests {
             $0.needs[.backup] && $0.request?.beganAt ?? now <= time
@@ -143,6 +143,6 @@ extension Forwarder {
                 if $0.beganAt <= time { writes.append($0) }
             }
         }
-        return writes.filter { $0.isChosen }
+        return writes.filter { $0.isBackedUp }
     }
 }

@@ -73,9 +73,9 @@ extension Responder {
             return queue.pointee.complete(request.slot, part: Int(request.part), with: none)
         }
         let echo = queue.pointee[echoOf: request.slot]
-        // A miss would tell the client that a chosen key has no item.
+        // A miss would tell the client that a backed-up key has no item.
         let isMiss = request.failure.isMiss && !request.isPart
-        let failure = request.isChosen && isMiss ? .error : request.failure
+        let failure = request.isBackedUp && isMiss ? .error : request.failure
         let text = failure.reply(isKnown: isKnown && !request.isRepeat, repeating: echo)
         for slot in request.slot..<request.slot + Int(request.readCount) {
             text.withUnsafeBytes { queue.pointee.complete(slot, with: $0) }

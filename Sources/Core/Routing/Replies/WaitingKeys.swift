@@ -28,7 +28,7 @@ struct WaitingKeys {
     /// The bits of `written` that more than one write has set.
     private var rewritten: UInt64 = 0
 
-    /// Records a write of a chosen key.
+    /// Records a write of a backed-up key.
     mutating func noteWrite(_ hash: KeyHash, slot: Int) {
         rewritten |= written.bits & 1 &<< hash.value
         written = (written.bits | 1 &<< hash.value, max(written.slot, slot))
@@ -40,7 +40,7 @@ struct WaitingKeys {
         written.slot > slot && rewritten & 1 &<< hash.value != 0
     }
 
-    /// Returns true if a chosen key may have been written by a command after this reply slot.
+    /// Returns true if a backed-up key may have been written by a command after this reply slot.
     func isWritten(_ hash: KeyHash, after slot: Int) -> Bool {
         written.slot > slot && written.bits & 1 &<< hash.value != 0
     }

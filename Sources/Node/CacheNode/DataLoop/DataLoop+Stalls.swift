@@ -59,7 +59,7 @@ extension DataLoop {
     mutating func deleteItem(
         abandonedBy write: Command, key: UnsafeRawBufferPointer, _ connection: ConnectionPointer
     ) {
-        guard !router.isChosen(key), !router.isExpectedAsChosen(key) else { return }
+        guard !router.isBackedUp(key), !router.isExpectedAsBackedUp(key) else { return }
         deleteReplacedItem(of: write.abandoned, key: key, connection)
     }
 

@@ -2,7 +2,7 @@
 internal import HotKeys
 internal import Placement
 
-/// A prefix of chosen keys, written with a final `*`; `*` alone chooses every key.
+/// A prefix of backed-up keys, written with a final `*`; `*` alone covers every key.
 public struct BackupPattern: Equatable, Sendable, CustomStringConvertible {
     /// The prefix, which may be empty.
     public let prefix: [UInt8]

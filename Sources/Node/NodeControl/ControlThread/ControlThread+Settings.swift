@@ -132,7 +132,7 @@ extension ControlThread {
     /// Evicts the items of a node that is about to leave, if the cluster will forget them all.
     ///
     /// If they were handed off, they would displace valid items on the other nodes. The
-    /// hand-offs still run, and carry the fencing tokens and later writes. Chosen keys are never
+    /// hand-offs still run, and carry the fencing tokens and later writes. Backed-up keys are never
     /// forgotten, so nothing is evicted in a cluster with backups.
     func evictItemsToBeForgotten() {
         guard let topology = instance.topology, topology.ring.afterOutage != .keep,

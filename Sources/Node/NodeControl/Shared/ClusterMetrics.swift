@@ -90,7 +90,7 @@ package struct Problems: Sendable {
     package var outdated: [String] = []
     /// The running members that own no keys because they were lost repeatedly.
     package var quarantined: [String] = []
-    /// The protection of the chosen keys; nil if the cluster backs up none.
+    /// The protection of the backed-up keys; nil if the cluster backs up none.
     package var protection: Protection?
     /// The state from which ``protection`` was computed, which takes long in a large cluster.
     fileprivate var protectionBasis: (index: UInt64, down: [String])?

@@ -79,8 +79,8 @@ final class ClusterOperation {
     var mayReadRecalledCopy = false
     /// The bound of the address at which the command was read; 0 if it had none.
     var addressBound: UInt64 = 0
-    /// True if the key was chosen for backups when its node read the command.
-    var isChosen = false
+    /// True if the key was backed up when its node read the command.
+    var isBackedUp = false
     /// True for one key of several, and true if a flush was in flight when the command was read.
     var (isPart, isBehindFlush) = (false, false)
     /// The backup that must confirm the write.

@@ -38,8 +38,8 @@ struct PromiseLedger {
     /// The value last stored under each key, on any node.
     private var stored: [StoredValue?]
 
-    /// True for the keys that have been chosen for backups, whose unconfirmed writes can be undone.
-    var wasChosen: [Bool]
+    /// True for the keys that have been backed up, whose unconfirmed writes can be undone.
+    var wasBackedUp: [Bool]
     /// The numbers of hits, misses, changes, refusals and unknown outcomes.
     private(set) var hits = 0
     private(set) var misses = 0
@@ -50,7 +50,7 @@ struct PromiseLedger {
     init(keys: Int) {
         floors = Array(repeating: Floor(), count: keys)
         stored = Array(repeating: nil, count: keys)
-        wasChosen = Array(repeating: false, count: keys)
+        wasBackedUp = Array(repeating: false, count: keys)
     }
 
     /// Returns a key's current lower bounds.
@@ -61,7 +61,7 @@ struct PromiseLedger {
 
     /// Returns true if an owner may have this value as a key's current one.
     func isCurrent(_ key: Int, _ item: StoredValue) -> Bool {
-        stored[key] == item || wasChosen[key] && !isOutdated(key, item)
+        stored[key] == item || wasBackedUp[key] && !isOutdated(key, item)
     }
 
     /// Returns the time at which a value was stored.
@@ -74,7 +74,7 @@ struct PromiseLedger {
 
     /// Records that a returning node kept an item, which is valid again under a new version.
     mutating func kept(_ key: Int, _ item: StoredValue) throws(Finding) {
-        if wasChosen[key], !isOutdated(key, item) { stored[key] = item }
+        if wasBackedUp[key], !isOutdated(key, item) { stored[key] = item }
         guard stored[key]?.value == item.value else {
             throw Finding(
                 "what was changed meanwhile does not come back",
@@ -93,9 +93,9 @@ struct PromiseLedger {
         _ operation: ClusterOperation, _ before: StoredValue?, _ after: StoredValue?,
         at now: Int64
     ) throws(Finding) {
-        // A write of a chosen key runs again if its first effect was lost with its owner.
+        // A write of a backed-up key runs again if its first effect was lost with its owner.
         let isRedone =
-            operation.executions > 0 && operation.isChosen && !operation.isAcknowledged
+            operation.executions > 0 && operation.isBackedUp && !operation.isAcknowledged
             && !shows(before, operation)
         if isRedone { (operation.hasWritten, operation.isLost) = (false, false) }
         operation.executions += 1
@@ -130,7 +130,7 @@ struct PromiseLedger {
         operation.hasWritten = true
         if let other = writers.updateValue(operation, forKey: after.value), other !== operation {
             other.isLost = true
-            guard !wasChosen[operation.key] || other.isAcknowledged else { return }
+            guard !wasBackedUp[operation.key] || other.isAcknowledged else { return }
             throw Finding(
                 "no change is lost before it is acknowledged",
                 "\(operation.brief) makes \(after.value), as did \(other.brief)")
@@ -150,7 +150,7 @@ struct PromiseLedger {
             // After a delete reports "not found", no older value may be read either.
             // The error for an oversize value does not say whether a backup node confirmed that.
             if operation.deletes, operation.executions > 0,
-                reply == .miss || !wasChosen[operation.key]
+                reply == .miss || !wasBackedUp[operation.key]
             {
                 floors[operation.key].raise(began: operation.began, version: 0)
             }
@@ -161,7 +161,7 @@ struct PromiseLedger {
             try look(operation, before)
         case .refused:
             refusals += 1
-            guard operation.executions == 0 || operation.isChosen && operation.isPlainRead else {
+            guard operation.executions == 0 || operation.isBackedUp && operation.isPlainRead else {
                 throw Finding(
                     "what is refused is not executed", "\(operation.brief) was executed")
             }
@@ -197,7 +197,7 @@ struct PromiseLedger {
         _ reply: ClusterReply, covers: (Int) -> Bool
     ) {
         guard reply == .done || operation.deletes && reply != .unknown,
-            reply != .tooLarge || !operation.isChosen,
+            reply != .tooLarge || !operation.isBackedUp,
             let executedAt = operation.executedAt
         else { return }
         for next in later {

@@ -86,8 +86,8 @@ extension WholeCluster {
     private mutating func hangUp(_ number: Int) throws(Finding) {
         clients[number].connection?.isWanted = false
         clients[number].connection = nil
-        // A write of a chosen key whose slow reply has begun can report a failure only this way.
-        if clients[number].open.first?.isChosen == true { clients[number].lastReply = .unknown }
+        // A write of a backed-up key whose slow reply has begun can report a failure only this way.
+        if clients[number].open.first?.isBackedUp == true { clients[number].lastReply = .unknown }
         for operation in clients[number].open { try ledger.answered(operation, .unknown) }
         clients[number].open.removeAll()
         clients[number].input = []
@@ -172,8 +172,8 @@ extension WholeCluster {
         let reply = ClusterReply(bytes, to: operation)
         world.note("client \(number) is told \(reply) to #\(operation.number)")
         guard let connection = clients[number].connection else { return }
-        // Chosen keys are never forgotten or hidden.
-        if !ledger.wasChosen[operation.key] {
+        // Backed-up keys are never forgotten or hidden.
+        if !ledger.wasBackedUp[operation.key] {
             try judgeReopened(operation, reply, over: connection)
             try judgeHidden(operation, reply, over: connection)
         }

@@ -16,7 +16,7 @@ extension WholeCluster {
         try judgeBounds(of: news.topology, on: node)
         countWrongHeirs(in: news.topology)
         try judgeSuccessors(in: news.topology)
-        noteChosenKeys(in: news.topology)
+        noteBackedUpKeys(in: news.topology)
         try judge(news.topology, of: node)
         noteHomes(in: news.topology)
         guard let next = process.tables.add(news) else { return world.coverage.add(.tablesQueued) }

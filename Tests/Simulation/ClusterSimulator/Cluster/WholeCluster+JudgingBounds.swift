@@ -43,7 +43,7 @@ extension WholeCluster {
                 owner.id == loser.id && owner.heirOf == loser.bootID
                 && handOff?.phase != .switched
             let backup = before.backup(of: bytes.span.bytes, hashes[key])
-            // No chosen key changes after a switch, so the source still has its item.
+            // No backed-up key changes after a switch, so the source still has its item.
             let isSource =
                 backup?.sender.map { previous.members[$0].isSame(as: owner) } == true
                 && handOff?.phase == .switched

@@ -89,7 +89,7 @@ extension WholeCluster {
     ) throws(Finding) {
         let arcs = arcSet(of: arrival.handOff)
         // A purge spares backups.
-        for (key, bytes) in keys.enumerated() where !ledger.wasChosen[key] {
+        for (key, bytes) in keys.enumerated() where !ledger.wasBackedUp[key] {
             guard let item = arrival.outdated[key], arcs.contains(bytes.span.bytes, hashes[key]),
                 stored(key, in: process, at: loop.clock) == item, ledger.latest(key) != item
             else { continue }
@@ -117,12 +117,12 @@ extension WholeCluster {
             else { continue }
             world.coverage.add(.itemsAbandoned)
             let bound = table.minVersion(of: word.span.bytes, hashes[key])
-            // The target has confirmed every acknowledged write of a chosen key.
+            // The target has confirmed every acknowledged write of a backed-up key.
             // But a flush that arrives with this table is applied only after this check.
             let known = process.shards[key % Self.shardsPerNode].knownFlush
             let awaitsFlush = known < process.news?.flushes.newest ?? 0
             let isBackup =
-                table.isChosen(word.span.bytes) && (awaitsFlush || !ledger.isOutdated(key, item))
+                table.isBackedUp(word.span.bytes) && (awaitsFlush || !ledger.isOutdated(key, item))
             guard item.version >= bound.value, !isBackup else { continue }
             throw Finding(
                 "an abandoned hand-off leaves nothing that counts",

@@ -9,7 +9,7 @@ struct ItemEnd {
 
     var at: Int64
     var leaps: Int
-    /// The touches of a chosen key, each with the expiry that it replaced.
+    /// The touches of a backed-up key, each with the expiry that it replaced.
     var touches: [(operation: ClusterOperation, former: Int64)] = []
 
     /// The latest expiry that a backup node may have, since it may lack an unacknowledged touch.
@@ -47,7 +47,7 @@ extension WholeCluster {
             let former = ends[after.value]
             ends[after.value] = ItemEnd(
                 at: loop.turnBegan + Int64(operation.seconds) * 1_000_000_000, leaps: leaps,
-                touches: touches && ledger.wasChosen[operation.key]
+                touches: touches && ledger.wasBackedUp[operation.key]
                     ? (former?.touches ?? []) + [(operation, former?.at ?? .max)] : [])
         } else if touches {
             ends[after.value] = nil

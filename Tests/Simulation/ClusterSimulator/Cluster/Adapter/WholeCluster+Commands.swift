@@ -16,7 +16,7 @@ extension WholeCluster {
         try closeCutConnections(loop)
         guard connection.isOpen, isRead(operation, of: connection, loop) else { return }
         compose(for: connection.number, loop)
-        operation.isChosen = keys[operation.key].withUnsafeBytes { loop.router.isChosen($0) }
+        operation.isBackedUp = keys[operation.key].withUnsafeBytes { loop.router.isBackedUp($0) }
         operation.addressBound = addressBound(of: operation.key, loop)
         if connection.hasGivenUp, operation.sent.command.verb.hasDataBlock,
             !operation.sent.command.needsMatchingCAS

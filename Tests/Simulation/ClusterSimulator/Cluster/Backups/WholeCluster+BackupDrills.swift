@@ -15,11 +15,11 @@ extension WholeCluster {
         // The first node is never drained, so that some node always owns the keys.
         guard let list = try awaitProtection(), let table = leaderControl?.topology,
             let owner = backups.random.pick(
-                nodes.dropFirst().filter { !chosenKeys(of: $0.index, list).isEmpty }),
+                nodes.dropFirst().filter { !backedUpKeys(of: $0.index, list).isEmpty }),
             let process = owner.process, let backup = table.backup(of: owner.id),
             let lagging = nodes.first(where: { $0.id == backup.node })?.process,
-            case let chosen = chosenKeys(of: owner.index, list),
-            let key = backups.random.pick(chosen)
+            case let backedUp = backedUpKeys(of: owner.index, list),
+            let key = backups.random.pick(backedUp)
         else { return }
         world.note("drill: the backup node of \(owner.name) lags")
         lagging.areTablesHeld = true
@@ -30,10 +30,10 @@ extension WholeCluster {
         try write(key, through: owner.index, whileDelaying: lagging)
         guard settings.movesItems else { return }
 
-        for key in chosen { _ = try store(key, through: [owner.index]) }
+        for key in backedUp { _ = try store(key, through: [owner.index]) }
         try ask(.steer(.drain(.init(owner.id, bootID: process.bootID))), at: owner.index)
-        try run(atMost: Self.returnPatience) { $0.movingKey(of: chosen, notTo: backup.node) != nil }
-        if let key = movingKey(of: chosen, notTo: backup.node) {
+        try run(atMost: Self.returnPatience) { $0.movingKey(of: backedUp, notTo: backup.node) != nil }
+        if let key = movingKey(of: backedUp, notTo: backup.node) {
             world.coverage.add(.backupNodesLagging)
             lagging.areTablesHeld = true
             try run(atMost: Self.lagBeforeWrite) { $0.server(of: key, besides: owner.index) != nil }
@@ -44,7 +44,7 @@ extension WholeCluster {
         try awaitStableTable()
     }
 
-    private func chosenKeys(of index: Int, _ list: BackupList) -> [Int] {
+    private func backedUpKeys(of index: Int, _ list: BackupList) -> [Int] {
         servedKeys(of: index).filter { key in
             let bytes = keys[key]
             return list.contains(bytes.span.bytes)
@@ -90,9 +90,9 @@ extension WholeCluster {
     /// write.
     mutating func loseOwnerWithWrite() throws(Finding) {
         guard let list = try awaitProtection(), isMissingNoDisk, let leader else { return }
-        let owners = nodes.indices.filter { $0 != leader && !chosenKeys(of: $0, list).isEmpty }
+        let owners = nodes.indices.filter { $0 != leader && !backedUpKeys(of: $0, list).isEmpty }
         guard let owner = backups.random.pick(owners), let process = nodes[owner].process,
-            let key = backups.random.pick(chosenKeys(of: owner, list))
+            let key = backups.random.pick(backedUpKeys(of: owner, list))
         else { return }
         _ = try store(key, through: [owner])
         world.note("drill: \(nodes[owner].name) is lost with a write of key-\(key)")
@@ -117,9 +117,9 @@ extension WholeCluster {
     /// The sender repeats the write, and the ledger objects if it takes effect twice.
     mutating func loseReplyAndOwner() throws(Finding) {
         guard let list = try awaitProtection(), isMissingNoDisk else { return }
-        let owners = nodes.indices.filter { !chosenKeys(of: $0, list).isEmpty }
+        let owners = nodes.indices.filter { !backedUpKeys(of: $0, list).isEmpty }
         guard let owner = backups.random.pick(owners),
-            let key = backups.random.pick(chosenKeys(of: owner, list)),
+            let key = backups.random.pick(backedUpKeys(of: owner, list)),
             let entry = backups.random.pick(nodes.indices.filter { $0 != owner })
         else { return }
         world.note("drill: the reply to a write of key-\(key) is lost, and \(nodes[owner].name)")

@@ -5,7 +5,7 @@
 // - It also knows the earlier prefix flushes of the key, which would otherwise remove the value.
 // - It accepts only messages of a backup in its table, and has no copy that counts as a backup.
 // - It takes over when the owner loses its items, and a backup that was interrupted starts empty.
-// - A command on a chosen key gets no soft answer, and no miss that no node has found.
+// - A command on a backed-up key gets no soft answer, and no miss that no node has found.
 import Coherence
 import ControlPlane
 import DataPlane
@@ -23,7 +23,7 @@ struct BackupPlanning {
     var random: SeededGenerator
     /// The time at which an item was last evicted under each key, on any node.
     var evictedAt: [Int: Int64] = [:]
-    /// True in the drill, whose nodes must load their items within the time that chosen keys wait.
+    /// True in the drill, whose nodes must load their items within the time that backed-up keys wait.
     var isDrilling = false
 
     init(_ options: SimulationOptions) {
@@ -63,12 +63,12 @@ extension WholeCluster {
 
     // MARK: Observing
 
-    /// Records the keys that a table chooses.
-    mutating func noteChosenKeys(in topology: Topology) {
+    /// Records the keys that a table backs up.
+    mutating func noteBackedUpKeys(in topology: Topology) {
         guard topologies[topology.epoch] == nil else { return }
         for (key, bytes) in keys.enumerated() where topology.ring.backups.contains(bytes.span.bytes)
         {
-            ledger.wasChosen[key] = true
+            ledger.wasBackedUp[key] = true
         }
     }
 
@@ -85,7 +85,7 @@ extension WholeCluster {
         of operation: ClusterOperation, _ execution: ClusterExecution, _ loop: ClusterLoop
     ) {
         let (bytes, shard) = (keys[operation.key], loop.shard(of: hashes[operation.key]))
-        guard ledger.wasChosen[operation.key], !operation.isPlainRead,
+        guard ledger.wasBackedUp[operation.key], !operation.isPlainRead,
             shard.shard.backups.source.covers(bytes.span.bytes, hashes[operation.key]),
             let backup = loop.gate?.table.topology.backup(of: nodes[loop.address.machine].id),
             backup.id == execution.backupID
@@ -102,17 +102,17 @@ extension WholeCluster {
     mutating func judgeBackups(of operation: ClusterOperation, _ reply: ClusterReply)
         throws(Finding)
     {
-        guard ledger.wasChosen[operation.key] else { return }
-        if operation.isChosen, operation.executions == 0, !operation.deletes,
+        guard ledger.wasBackedUp[operation.key] else { return }
+        if operation.isBackedUp, operation.executions == 0, !operation.deletes,
             [.miss, .unmet].contains(reply), !operation.mayMissUnasked
         {
             throw Finding(
-                "a chosen key gets no invented answer", "\(operation.brief) is told \(reply)")
+                "a backed-up key gets no invented answer", "\(operation.brief) is told \(reply)")
         }
         for node in nodes {
             guard let process = node.process else { continue }
             try judgeReadableBackup(of: operation.key, on: node)
-            try judgeCopy(ofChosen: operation.key, on: node, process)
+            try judgeCopy(ofBackedUp: operation.key, on: node, process)
             if reply == .done {
                 try judgeConfirmation(of: operation, on: node, process)
             }
@@ -146,7 +146,7 @@ extension WholeCluster {
     ///
     /// Such a copy stays in storage when its lease expires, and counts once the key has arrived.
     private func judgeCopy(
-        ofChosen key: Int, on node: ClusterNode, _ process: ClusterProcess
+        ofBackedUp key: Int, on node: ClusterNode, _ process: ClusterProcess
     ) throws(Finding) {
         let (bytes, shard) = (keys[key], process.shards[key % Self.shardsPerNode])
         guard shard.copy(of: bytes) != nil, let table = process.table,

@@ -1,4 +1,4 @@
-// A drill: a protected cluster loses one machine, and no chosen key misses or goes back.
+// A drill: a protected cluster loses one machine, and no backed-up key misses or goes back.
 import ControlPlane
 import Placement
 import Primitives
@@ -42,7 +42,7 @@ extension WholeCluster {
         if let leader { try flush(nil, at: leader) }
         try run(until: world.now + 3_000_000_000)
         try settle(within: ClusterSimulation.recovery, "backups can be turned off")
-        ledger.wasChosen = keys.map { _ in false }
+        ledger.wasBackedUp = keys.map { _ in false }
     }
 
     var leaderControl: ControlPlaneInstance? {
@@ -80,7 +80,7 @@ extension WholeCluster {
             }
         }
         throw Finding(
-            "a healed cluster protects its chosen keys",
+            "a healed cluster protects its backed-up keys",
             unrest ?? String(describing: leaderControl?.protection?.owners.map(\.keys)))
     }
 
@@ -129,9 +129,9 @@ extension WholeCluster {
                 try run(until: world.now + 1_000_000_000)
                 continue
             }
-            throw Finding("a chosen key's write waits for an owner", "\(write.brief): \(reply)")
+            throw Finding("a backed-up key's write waits for an owner", "\(write.brief): \(reply)")
         }
-        throw Finding("a chosen key's write waits for an owner", "key-\(key) stays unknown")
+        throw Finding("a backed-up key's write waits for an owner", "key-\(key) stays unknown")
     }
 
     mutating func expect(_ key: Int, toBe value: String?, at entry: Int) throws(Finding) {

@@ -50,7 +50,7 @@ extension WholeCluster {
     ) throws(Finding) {
         world.coverage.add(.abandonedValuesRefused)
         if let upload = connection.upload.take() { loop.router.abandonUpload(upload) }
-        guard write.sent.command.abandoned.verb == .set, !write.isChosen else { return }
+        guard write.sent.command.abandoned.verb == .set, !write.isBackedUp else { return }
         let draft = CommandDraft(
             kind: .oversize, number: write.number, key: "key-\(write.key)", value: "",
             isQuiet: true, seconds: 0, condition: 0)
@@ -87,7 +87,7 @@ extension WholeCluster {
         case .read(let home):
             // A node that has lost the link has already answered the write.
             guard let frame, frame.connection == frame.link.connection, write.kind != .add,
-                !write.isChosen,
+                !write.isBackedUp,
                 let owed = process(home)?.memory.outages
             else { return }
             world.coverage.add(.abandonedValuesFollowed)

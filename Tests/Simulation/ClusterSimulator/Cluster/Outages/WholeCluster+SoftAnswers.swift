@@ -109,8 +109,8 @@ extension WholeCluster {
             try requireDelete(after: operation)
             return false
         }
-        guard !operation.isChosen || operation.deletes else {
-            throw Finding("a chosen key gets no invented answer", operation.brief)
+        guard !operation.isBackedUp || operation.deletes else {
+            throw Finding("a backed-up key gets no invented answer", operation.brief)
         }
         try count(operation, connection)
         (operation.isAnswered, operation.isAnsweredSoftly) = (true, true)
