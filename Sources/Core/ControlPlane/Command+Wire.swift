@@ -23,8 +23,8 @@ extension Command {
         case .afterOutage(let setting):
             writer.message(field: 4) { _ in }
             writer.presentVarint(UInt64(setting.rawValue), field: 32)
-        case .forgetItems(let address, let setting, let node):
-            let written = WrittenForgetting(address: address, setting: setting, hidingAt: node)
+        case .discardItems(let address, let setting, let node):
+            let written = WrittenDiscarding(address: address, setting: setting, hidingAt: node)
             writer.part(written, field: 33)
         // Older releases decode the next two as unpinning an invalid key, which does nothing.
         case .clientRouting(let routing):
@@ -118,7 +118,7 @@ extension Command {
                 // An unknown setting from a later release counts as `keep`.
                 let code = UInt8(exactly: try reader.varint(field))
                 answer = .afterOutage(code.flatMap { AfterOutage(rawValue: $0) } ?? .keep)
-            case 33: command = (try reader.part(field) as WrittenForgetting).command
+            case 33: command = (try reader.part(field) as WrittenDiscarding).command
             case 34:
                 let routing = UInt8(exactly: try reader.varint(field)).flatMap(ClientRouting.init)
                 aside = .clientRouting(routing ?? .unknown)

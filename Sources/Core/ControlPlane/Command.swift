@@ -35,7 +35,7 @@ public enum Command: Equatable, Sendable {
     /// Invalidates the items of a client address that has closed or reopened.
     ///
     /// The node `hidingAt` has reopened it, and hides all older values from then on.
-    case forgetItems(ClientAddress, AfterOutage, hidingAt: NodeID? = nil)
+    case discardItems(ClientAddress, AfterOutage, hidingAt: NodeID? = nil)
     /// Changes the prefixes of the keys that are backed up.
     case backUp(adding: [[UInt8]], removing: [[UInt8]])
     /// Records that an owner's backup is complete, or gives the owner another backup node.

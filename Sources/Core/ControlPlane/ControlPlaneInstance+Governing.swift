@@ -25,7 +25,7 @@ extension ControlPlaneInstance {
         guard !isGoverning else { return }
         // Near nodes come and go in large numbers, so changes that keys wait for come first.
         let urgent =
-            removal(topology, ofNear: false, at: now) ?? forgetting(at: now)
+            removal(topology, ofNear: false, at: now) ?? discarding(at: now)
             ?? arrival(topology, ofNear: false, at: now) ?? newAddresses(topology)
             ?? nextStep(topology, at: now) ?? backupRoleChange(topology)
         if let command = urgent ?? arrival(topology, ofNear: true, at: now)
@@ -152,7 +152,7 @@ extension ControlPlaneInstance {
             guard known.metadata.isNear == ofNear, var member = Member(known) else { continue }
             member.weight = weight(of: member, topology)
             member.heirOf = heritage(of: member, topology)
-            // An outdated table may not show that this node's address must forget its items first.
+            // An outdated table may not show that this node's address must discard its items first.
             if appliedIndex < leaderState?.inheritedIndex ?? 0 { continue }
             member.restartedInPlace =
                 leaderState?.restarts.isInPlace(member, topology, at: now) == true

@@ -150,9 +150,9 @@ extension Topology {
         case .beginCrossing(let epoch): return try Relabelling(self).beginning(asOf: epoch)
         case .endCrossing(let epoch): return try Relabelling(self).ending(asOf: epoch)
         case .afterOutage(let setting): return try setting.applied(to: self)
-        case .forgetItems(let address, let setting, let node):
+        case .discardItems(let address, let setting, let node):
             let next = try AddressKeys(of: address.member, in: self)
-                .forgetting(setting, mayReturn: !address.isOpen)
+                .discarding(setting, mayReturn: !address.isOpen)
             return node.map(next.hidingOlderValues) ?? next
         case .backUp(let added, let removed): return try backingUp(adding: added, removing: removed)
         case .backup(let report, let owner) where report.status == .complete:

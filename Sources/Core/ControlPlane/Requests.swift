@@ -23,7 +23,7 @@ public enum Request: Equatable, Sendable {
     /// Move the keys to where clients with this function ask for them; answered when that is
     /// decided, not when the keys have moved.
     case follow(PositionFunction, ClientHomes)
-    /// Change which items are forgotten when a node's client address closes or reopens.
+    /// Change which items are discarded when a node's client address closes or reopens.
     case afterOutage(AfterOutage)
     /// Record how clients choose a node; every member must support address bounds.
     case clientRouting(ClientRouting)

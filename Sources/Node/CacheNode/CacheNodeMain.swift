@@ -57,7 +57,7 @@ public enum CacheNodeMain {
         let memory = try MemoryFile.open(
             configuration.memory, manager, logger, canRestart: true,
             inheriting: inheritance?.memory)
-        if configuration.beginsEmpty, inheritance?.isOutage ?? true { memory?.forgetItems() }
+        if configuration.beginsEmpty, inheritance?.isOutage ?? true { memory?.discardItems() }
         let clock = memory?.clock ?? NodeClock()
         var start: (any NodeStart)?
         if let told = configuration.cluster, let guest = told.guest {

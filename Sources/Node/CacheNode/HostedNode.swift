@@ -42,7 +42,7 @@ public final class HostedNode: Sendable {
         try configuration.validate()
         let limit = try CacheNodeMain.raiseDescriptorLimit(for: configuration)
         let memory = try MemoryFile.open(configuration.memory, nil, logger)
-        if configuration.beginsEmpty { memory?.forgetItems() }
+        if configuration.beginsEmpty { memory?.discardItems() }
         let shards: ShardTable
         do throws(NodeError) { shards = try ShardTable(configuration, in: memory) } catch {
             memory?.release()

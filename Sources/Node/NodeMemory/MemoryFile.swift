@@ -362,7 +362,7 @@ package final class MemoryFile: Sendable {
     }
 
     /// Discards the previous process's items, which missed the writes that clients have dropped.
-    package func forgetItems() {
+    package func discardItems() {
         discardItems(
             because:
                 "--after-outage is forget; `kiln restart` keeps the address open and the items",

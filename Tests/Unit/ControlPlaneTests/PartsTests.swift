@@ -271,7 +271,7 @@ import Testing
         + [.tell([ReportedAddress(member: a, bootID: 5, address: "192.0.2.1")])]
         + [Command.answer(softly: true), Command.answer(softly: false)]
         + AfterOutage.allCases.map { Command.afterOutage($0) }
-        + [Command.forgetItems(ClientAddress(member("a"), isOpen: true), .auto)]
+        + [Command.discardItems(ClientAddress(member("a"), isOpen: true), .auto)]
         + [.flushPrefixes([[0], [97, 58]], sweptThrough: 7), .flushPrefixes([], sweptThrough: 0)]
 
     @Test func commandsReadBack() throws {

@@ -27,7 +27,7 @@ import Testing
         var state = try CoordinatorState(founding: 2, member("a"), RingSettings())
         for command in [
             .pin(Pin(key: [1], copies: 2)), .clientRouting(.byKey), .retire(NodeID(7)),
-            .forgetItems(ClientAddress(member("b"), isOpen: true), .auto),
+            .discardItems(ClientAddress(member("b"), isOpen: true), .auto),
             .steer(.drain(.init(Member.id(ofName: "a"), bootID: 1))),
             .steer(.weigh(.init(Member.id(ofName: "a"), 3))),
             .admit(member("d")), .remove(Member.id(ofName: "d"), bootID: 1, .died),
@@ -70,7 +70,7 @@ import Testing
         }
         let aboutAddresses: [Command] = [
             .clientRouting(.mixed), .retire(NodeID(7)),
-            .forgetItems(ClientAddress(member("b"), isOpen: true), .auto, hidingAt: NodeID(7)),
+            .discardItems(ClientAddress(member("b"), isOpen: true), .auto, hidingAt: NodeID(7)),
         ]
         let aboutBackups: [Command] = [
             .backUp(adding: [[1]], removing: [[2]]),

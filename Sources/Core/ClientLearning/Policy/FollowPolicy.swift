@@ -80,7 +80,7 @@ struct FollowPolicy: Sendable {
 
     /// Returns true if the proposal knows the current function's homes much more precisely.
     ///
-    /// That saves few hops, but after an outage it decides which items are forgotten.
+    /// That saves few hops, but after an outage it decides which items are discarded.
     private func refines(
         _ proposal: FollowProposal, _ fresh: FreshScore, _ cluster: ClusterView
     ) -> Bool {
@@ -118,7 +118,7 @@ struct FollowPolicy: Sendable {
     /// Returns a member that would lose all its homes, if that could be the effect of an outage.
     ///
     /// Clients of a ring or of rendezvous treat a dead server like one that is not in their list.
-    /// If it lost its homes, nothing would be forgotten when it comes back.
+    /// If it lost its homes, nothing would be discarded when it comes back.
     private func unlisted(by proposal: FollowProposal, _ cluster: ClusterView) -> NodeID? {
         let (old, new) = (cluster.homes.members, proposal.homes.members)
         func unnamed(_ function: PositionFunction) -> [ClientRule] {

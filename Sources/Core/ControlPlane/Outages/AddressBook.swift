@@ -76,7 +76,7 @@ public struct AddressBook: Equatable, Sendable {
             else { return }
             record(ClientAddress(member, isOpen: true))
             if departure.mayReturn { recordFailure(of: id) }
-        case .forgetItems(let address, _, _): record(address)
+        case .discardItems(let address, _, _): record(address)
         // Nothing is sampled from now on, so the verdict could never be corrected.
         case .followMode(.off): routing = .unknown
         case .afterOutage(let setting) where setting != before.ring.afterOutage:
@@ -128,9 +128,9 @@ extension ClientAddress: ProtobufMessage {
     }
 }
 
-/// The wire form of ``Command/forgetItems(_:_:hidingAt:)``; the schema is Forgetting in
+/// The wire form of ``Command/discardItems(_:_:hidingAt:)``; the schema is Forgetting in
 /// proto/control.proto.
-struct WrittenForgetting: ProtobufMessage {
+struct WrittenDiscarding: ProtobufMessage {
     static var blank: Self { Self(address: .blank, setting: .keep) }
 
     var address: ClientAddress
@@ -144,5 +144,5 @@ struct WrittenForgetting: ProtobufMessage {
         try fields.require(1)
     }
 
-    var command: Command { .forgetItems(address, setting, hidingAt: hidingAt) }
+    var command: Command { .discardItems(address, setting, hidingAt: hidingAt) }
 }

@@ -1,9 +1,9 @@
-// Decides when the cluster forgets the items of a client address (`--after-outage`).
+// Decides when the cluster discards the items of a client address (`--after-outage`).
 //
-// 1. An address closes when its process has left the table and is gone. Forgetting then protects
+// 1. An address closes when its process has left the table and is gone. Discarding then protects
 //    the clients that fail over to other nodes.
-// 2. It reopens when a new process appears there. Forgetting then makes it come back empty. This
-//    precedes the admission, which can take much longer. Forgetting needs the clients' hash, so
+// 2. It reopens when a new process appears there. Discarding then makes it come back empty. This
+//    precedes the admission, which can take much longer. Discarding needs the clients' hash, so
 //    the address also hides all older values if clients choose nodes by key.
 // 3. The same process coming back reopens nothing: a memcached that was cut off keeps its items.
 
@@ -18,14 +18,14 @@ struct AddressWatch {
     /// All processes in gossip, including this node's.
     private let processes: [SWIMInstance.Member]
 
-    /// Takes a node's view; nil if its cluster forgets nothing.
+    /// Takes a node's view; nil if its cluster discards nothing.
     init?(_ node: ControlPlaneInstance) {
         guard let topology = node.topology, topology.ring.afterOutage != .keep else { return nil }
         (self.topology, book) = (topology, node.state.addresses)
         processes = [node.swim.myself] + node.swim.members
     }
 
-    /// Returns a command for the next address whose items must be forgotten.
+    /// Returns a command for the next address whose items must be discarded.
     ///
     /// `keepsOpen` returns true for a process that has taken over its predecessor's clients.
     func next(keepsOpen: (SWIMInstance.Member) -> Bool) -> Command? {
@@ -40,8 +40,8 @@ struct AddressWatch {
             (member.id, member.name) = (previous.id, previous.name)
             let keys = AddressKeys(of: member, in: topology)
             let hides = book.routing == .byKey && keys.mayBeListed
-            guard hides || keys.areForgotten else { continue }
-            return .forgetItems(
+            guard hides || keys.areDiscarded else { continue }
+            return .discardItems(
                 ClientAddress(member, isOpen: true), topology.ring.afterOutage,
                 hidingAt: hides ? process.id : nil)
         }
@@ -61,8 +61,8 @@ struct AddressWatch {
         let process = processes.first { $0.id == member.id }?.metadata
         // Clients hash by the configured weight, and a drain has set the table's to 0.
         member.weight = process.map { min(Int($0.weight), Member.weightLimit) } ?? member.weight
-        guard AddressKeys(of: member, in: topology).areForgotten else { return nil }
-        return .forgetItems(ClientAddress(member, isOpen: false), topology.ring.afterOutage)
+        guard AddressKeys(of: member, in: topology).areDiscarded else { return nil }
+        return .discardItems(ClientAddress(member, isOpen: false), topology.ring.afterOutage)
     }
 }
 
@@ -70,7 +70,7 @@ struct AddressWatch {
 struct Reopening: Sendable {
     /// The leader's commit index at some time after the process started; nil until it has answered.
     var commitIndex: UInt64?
-    /// The first epoch in which nothing was left to forget; nil until then.
+    /// The first epoch in which nothing was left to discard; nil until then.
     var epoch: UInt64?
 
     /// Returns ``epoch``, or the node's current epoch if it is the first one.

@@ -1,4 +1,4 @@
-// Forgets the items of one client address, as a flush of the arcs that clients ask for there.
+// Discards the items of one client address, as a flush of the arcs that clients ask for there.
 //
 // Raising the arcs' lowest valid version reaches the items wherever they are. Owners recall their
 // copies, a hand-off's target checks items against the same table, and the items of an heir or of a
@@ -21,7 +21,7 @@ public struct AddressKeys {
     public var mayBeListed: Bool { !member.isNear && (try? member.check()) != nil }
 
     /// True if an outage of the address costs any items under the cluster's setting.
-    public var areForgotten: Bool {
+    public var areDiscarded: Bool {
         let setting = topology.ring.afterOutage
         guard setting != .keep, mayBeListed else { return false }
         guard !topology.placement.clientsComputeOwners else { return member.weight > 0 }
@@ -31,19 +31,19 @@ public struct AddressKeys {
     /// True if an outage of the address costs the items of every arc that the node owns.
     public var includeAllOwned: Bool {
         guard let own = topology.memberIndex(of: member.id), let arcs else { return false }
-        return arcs.allSatisfy { $0.owner != own || $0.isForgotten }
+        return arcs.allSatisfy { $0.owner != own || $0.isDiscarded }
     }
 
     /// The share of all keys whose items an outage of the address costs.
-    public var forgottenShare: Double {
+    public var discardedShare: Double {
         guard let arcs else { return 0 }
         let equalShare = topology.placement.hasRanges ? 1 / Double(arcs.count) : nil
-        return arcs.filter(\.isForgotten).reduce(0) { $0 + (equalShare ?? $1.arc.share) }
+        return arcs.filter(\.isDiscarded).reduce(0) { $0 + (equalShare ?? $1.arc.share) }
     }
 
-    /// All arcs as they would be after the address has closed; nil if nothing would be forgotten.
-    private var arcs: [(arc: Arc, owner: Int, isForgotten: Bool)]? {
-        guard areForgotten, let next = try? forgetting(topology.ring.afterOutage, mayReturn: false)
+    /// All arcs as they would be after the address has closed; nil if nothing would be discarded.
+    private var arcs: [(arc: Arc, owner: Int, isDiscarded: Bool)]? {
+        guard areDiscarded, let next = try? discarding(topology.ring.afterOutage, mayReturn: false)
         else { return nil }
         let bound = Version(epoch: next.epoch, counter: 0)
         return next.records.indices(covering: next.layout.marks).enumerated().map { arc, record in
@@ -62,7 +62,7 @@ public struct AddressKeys {
     ///     that it took along, as a memcached would keep them.
     /// - Returns: The topology of the next epoch.
     /// - Throws: ``PlacementError`` if the node is invalid or epochs are exhausted.
-    public func forgetting(
+    public func discarding(
         _ setting: AfterOutage, mayReturn: Bool
     ) throws(PlacementError) -> Topology {
         let (next, records, placement) = (
@@ -85,7 +85,7 @@ public struct AddressKeys {
             guard isLost, !(isClaimed && mayReturn && claim?.bootID == member.bootID) else {
                 return record
             }
-            // Backed-up keys are never forgotten.
+            // Backed-up keys are never discarded.
             if !topology.ring.backups.isEmpty { record.minBackedUpVersion = record.lowestVersion }
             record.minVersion = Version(epoch: next.epoch, counter: 0)
             return record

@@ -1,17 +1,17 @@
 // The setting `--after-outage`.
 
-/// The items that a cluster forgets when a node's client address closes or reopens.
+/// The items that a cluster discards when a node's client address closes or reopens.
 ///
 /// A client that hashes over a server list drops its writes while an address is down. memcached
 /// comes back empty, so that does no harm. Kiln still has the values that the client meant to
-/// replace, unless it forgets them.
+/// replace, unless it discards them.
 public enum AfterOutage: UInt8, CaseIterable, Sendable {
-    /// Nothing is forgotten.
+    /// Nothing is discarded.
     case keep
-    /// The keys that clients are known to ask for at that address are forgotten. If clients use
+    /// The keys that clients are known to ask for at that address are discarded. If clients use
     /// a server list, the address also hides all older values (``AddressBounds``).
     case auto
-    /// All keys are forgotten, except those that clients are known to ask for at another address.
+    /// All keys are discarded, except those that clients are known to ask for at another address.
     case forget
 
     /// The setting as operators write it.

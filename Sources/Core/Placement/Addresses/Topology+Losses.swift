@@ -13,7 +13,7 @@ extension Topology {
         let owned = ownedShares
         return try groups.map { group throws(PlacementError) in
             let indexes = group.compactMap { memberIndex(of: $0.id) }
-            let addresses = group.map { AddressKeys(of: $0, in: self) }.filter(\.areForgotten)
+            let addresses = group.map { AddressKeys(of: $0, in: self) }.filter(\.areDiscarded)
             let losesOnlyOwn =
                 addresses.isEmpty || placement.clientsComputeOwners && overrides.isEmpty
             if losesOnlyOwn && function.partWidth == .max {

@@ -22,7 +22,7 @@ public struct ArcRecord: Hashable, Sendable, Marked {
     public var minVersion: Version
     /// The lowest valid version of backed-up keys, if it is below ``minVersion``.
     ///
-    /// Their items stay valid when a backup node takes over, and when the others are forgotten.
+    /// Their items stay valid when a backup node takes over, and when the others are discarded.
     public var minBackedUpVersion: Version?
 
     /// Creates a record.

@@ -42,7 +42,7 @@ public struct RingSettings: Hashable, Sendable {
     public var followMode: FollowMode?
     /// The clients' function and homes, or nil if the cluster follows nothing.
     var following: Following?
-    /// The items that are forgotten when a node's client address closes or reopens.
+    /// The items that are discarded when a node's client address closes or reopens.
     ///
     /// Operators can change this later. It is `keep` in clusters that an older release created.
     public var afterOutage = AfterOutage.keep

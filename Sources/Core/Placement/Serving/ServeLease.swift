@@ -20,7 +20,7 @@ public struct ServeLease: Equatable, Sendable {
     public var delivered: UInt64
     /// True while a new process must not serve or forward any client's request.
     ///
-    /// Its routing table may not yet have invalidated the items that its address must forget.
+    /// Its routing table may not yet have invalidated the items that its address must discard.
     public var isReopening = false
 
     /// Creates a lease; the default arguments give an expired lease.

@@ -50,10 +50,10 @@ struct ClusterRestart {
         RestartMoment.heirAdmitted.reach()
     }
 
-    /// Returns true in the heir if the cluster forgets its items or its address hides them, because
+    /// Returns true in the heir if the cluster discards its items or its address hides them, because
     /// its clients noticed the restart and may have dropped writes.
-    static func areItemsForgotten(_ shared: NodeShared) -> Bool {
-        guard let cluster = shared.cluster, cluster.restart.mayForget,
+    static func areItemsDiscarded(_ shared: NodeShared) -> Bool {
+        guard let cluster = shared.cluster, cluster.restart.mayDiscard,
             let topology = shared.topology
         else { return false }
         let own = cluster.member
@@ -62,7 +62,7 @@ struct ClusterRestart {
         let keys = AddressKeys(of: own, in: topology)
         // A late heir reports before it is admitted, when its address may have no bound yet.
         let willHide = listed == nil && keys.mayBeListed && cluster.restart.wouldHide
-        return keys.areForgotten || willHide
+        return keys.areDiscarded || willHide
             || cluster.restart.isNew(epoch: topology.addressBounds.epoch(of: own.id))
     }
 }
@@ -74,7 +74,7 @@ extension NodeShared {
         guard let cluster else { return configuration.beginsEmpty }
         guard let topology else { return false }
         let keys = AddressKeys(of: cluster.member, in: topology)
-        return keys.areForgotten || keys.mayBeListed && cluster.restart.wouldHide
+        return keys.areDiscarded || keys.mayBeListed && cluster.restart.wouldHide
     }
 
     func askToRestart() {

@@ -142,7 +142,7 @@ struct Inheritance {
         status.connections = reports.kept
         status.closedConnections = record.closedConnections + reports.closed
         let isWarm = shared.shards.file?.isWarm == true
-        status.items = isWarm && !ClusterRestart.areItemsForgotten(shared) ? record.items : .lost
+        status.items = isWarm && !ClusterRestart.areItemsDiscarded(shared) ? record.items : .lost
         status.isFlashLost = shared.shards.hasLostFlash
         (status.isLate, status.executable) = (isCrash, NodeProgram.mappedPath)
         if isCrash { shared.logger.warning("the restart took so long that it counts as a crash") }

@@ -155,7 +155,7 @@ extension ControlThread {
         case .backup(_, let owner):
             "\(name(of: owner)) gets another backup node, because its former one confirmed nothing"
         case .afterOutage(let setting): "after-outage is now \(setting.name)"
-        case .forgetItems(let address, let setting, _): AfterOutageText.event(address, setting)
+        case .discardItems(let address, let setting, _): AfterOutageText.event(address, setting)
         case .clientRouting(let routing): AfterOutageText.event(routing)
         case .retire(let id): "\(name(of: id)) is leaving for good"
         case .split(let mark): "an arc of the ring is split in two at \(node.shown(mark))"
@@ -294,7 +294,7 @@ extension Event {
         case .tableChanged(_, let command):
             switch command {
             case .join, .admit, .remove: .member
-            case .flush, .flushPrefixes, .forgetItems: .flush
+            case .flush, .flushPrefixes, .discardItems: .flush
             case .newEpoch, .followMode, .tell, .answer, .afterOutage, .backUp, .backup,
                 .backupRoles:
                 .cluster

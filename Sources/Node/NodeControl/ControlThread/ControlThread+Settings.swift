@@ -129,12 +129,12 @@ extension ControlThread {
         answer(request, json)
     }
 
-    /// Evicts the items of a node that is about to leave, if the cluster will forget them all.
+    /// Evicts the items of a node that is about to leave, if the cluster will discard them all.
     ///
     /// If they were handed off, they would displace valid items on the other nodes. The
     /// hand-offs still run, and carry the fencing tokens and later writes. Backed-up keys are never
-    /// forgotten, so nothing is evicted in a cluster with backups.
-    func evictItemsToBeForgotten() {
+    /// discarded, so nothing is evicted in a cluster with backups.
+    func evictItemsToBeDiscarded() {
         guard let topology = instance.topology, topology.ring.afterOutage != .keep,
             topology.ring.backups.isEmpty,
             let own = topology.members.first(where: { $0.id == instance.id }),

@@ -465,7 +465,7 @@ extension ControlThread {
         let known =
             member.id == instance.id ? instance.swim.myself : instance.swim.member(member.id)
         member.weight = known.map { Int($0.metadata.weight) } ?? member.weight
-        var share = AddressKeys(of: member, in: topology).forgottenShare
+        var share = AddressKeys(of: member, in: topology).discardedShare
         var reason = AfterOutageText.cost(of: member, topology)
         if share == 0, instance.state.operatorOverrides.isPaused,
             let table = try? RoutingTable(topology, for: member.id), let index = table.ownIndex

@@ -259,7 +259,7 @@ final class ControlThread {
             case .table: assertionFailure("a member gets its tables from the log")
             case .restart(let input): step(.restart(input))
             case .leave:
-                evictItemsToBeForgotten()
+                evictItemsToBeDiscarded()
                 // A node without peers has no one to notify.
                 step(.leave)
             }

@@ -165,7 +165,7 @@ package final class SharedRestart: Sendable {
     }
 
     /// False if the cluster keeps all items.
-    package var mayForget: Bool {
+    package var mayDiscard: Bool {
         isSuccessor.load(ordering: .acquiring) || !keepsItems.load(ordering: .acquiring)
     }
 

@@ -75,7 +75,7 @@ final class ClusterOperation {
     /// The machine that sends this delete because it owes it; nil for a client's command.
     var debtor: Int?
     var isOwed: Bool { debtor != nil }
-    /// True if a copy answered the read while copies of forgotten items were being recalled.
+    /// True if a copy answered the read while copies of discarded items were being recalled.
     var mayReadRecalledCopy = false
     /// The bound of the address at which the command was read; 0 if it had none.
     var addressBound: UInt64 = 0

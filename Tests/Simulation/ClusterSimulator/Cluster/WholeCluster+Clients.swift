@@ -172,7 +172,7 @@ extension WholeCluster {
         let reply = ClusterReply(bytes, to: operation)
         world.note("client \(number) is told \(reply) to #\(operation.number)")
         guard let connection = clients[number].connection else { return }
-        // Backed-up keys are never forgotten or hidden.
+        // Backed-up keys are never discarded or hidden.
         if !ledger.wasBackedUp[operation.key] {
             try judgeReopened(operation, reply, over: connection)
             try judgeHidden(operation, reply, over: connection)

@@ -144,7 +144,7 @@ extension WholeCluster {
         }
         try judgeCopies(ofLostKeysOf: index, process)
         try judgeCopies(ofFlushedKeysOf: index, process)
-        try judgeCopies(ofForgottenKeysOf: index, process)
+        try judgeCopies(ofDiscardedKeysOf: index, process)
         if let epoch = process.tables.copiesHaveEnded() {
             for loop in process.loops {
                 loop.nextEpoch = epoch

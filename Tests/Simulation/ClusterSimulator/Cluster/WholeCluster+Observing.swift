@@ -131,7 +131,7 @@ extension WholeCluster {
         // A delete also removes a received item that the table hides, unseen by the ledger. So does
         // any command that may change an item, if its address hides that item.
         let removesHidden =
-            execution.hiddenItem == .removed && !operation.isPlainRead && pool.forgettingEpoch > 0
+            execution.hiddenItem == .removed && !operation.isPlainRead && pool.discardingEpoch > 0
         if operation.deletes || operation.isOwed || removesHidden, before == nil {
             process.arrival?.received[operation.key] = nil
         }
@@ -151,7 +151,7 @@ extension WholeCluster {
         _ loop: ClusterLoop
     ) throws(Finding) {
         world.coverage.add(.copyReads)
-        operation.mayReadRecalledCopy = pool.forgettingEpoch > 0 && areCopiesBeingRecalled
+        operation.mayReadRecalledCopy = pool.discardingEpoch > 0 && areCopiesBeingRecalled
         if case .peer = end { world.coverage.add(.holderReads) }
         world.note("m\(loop.address.machine).\(loop.number) reads a copy: \(operation.brief)")
         try judgeTime(operation, seen, seen, loop)

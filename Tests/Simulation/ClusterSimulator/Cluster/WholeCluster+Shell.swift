@@ -196,9 +196,9 @@ extension WholeCluster {
         case .tableChanged(_, .remove(_, _, .forgotten)): world.coverage.add(.forgotten)
         case .tableChanged(_, .flush): world.coverage.add(.flushes)
         case .flushed: world.coverage.add(.prefixFlushes)
-        case .tableChanged(let epoch, .forgetItems(let address, _, let hiding)):
+        case .tableChanged(let epoch, .discardItems(let address, _, let hiding)):
             if let hiding { noteBound(epoch, at: hiding, bootID: address.member.bootID) }
-            pool.forgettingEpoch = max(pool.forgettingEpoch, epoch)
+            pool.discardingEpoch = max(pool.discardingEpoch, epoch)
             world.coverage.add(address.isOpen ? .addressesReopened : .addressesClosed)
         case .tableChanged(_, .split): world.coverage.add(.splits)
         case .tableChanged(_, .replicate): world.coverage.add(.replications)

@@ -79,7 +79,7 @@ public enum CoverageEvent: Int, CaseIterable, Sendable {
     case guestsStarted, guestsCloned, guestsKilled, guestsStopped, guestsPaused, guestLinksLost
     case guestCopies
     case valuesMoved, changesDuringMoves, flushesDuringMoves, movesCutShort
-    case machinesLostWithBackups, ownersLostWithWrites, forgottenKeysChosen, backupNodesLagging
+    case machinesLostWithBackups, ownersLostWithWrites, discardedKeysBackedUp, backupNodesLagging
     /// Machines that were lost during a planned event, and writes that were sent again.
     case machinesLostInEvents, writesRepeated
 }
@@ -121,7 +121,7 @@ extension CoverageEvent {
     /// Events of a cluster with backups.
     public static let backups: [CoverageEvent] = [
         .repliesHeld, .writesBackedUp, .backupReads, .backupsStuck, .backupMessagesDelayed,
-        .machinesLostWithBackups, .ownersLostWithWrites, .forgottenKeysChosen, .backupNodesLagging,
+        .machinesLostWithBackups, .ownersLostWithWrites, .discardedKeysBackedUp, .backupNodesLagging,
         .machinesLostInEvents, .writesRepeated,
     ]
 

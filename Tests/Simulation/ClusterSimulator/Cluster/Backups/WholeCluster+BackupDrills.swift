@@ -147,7 +147,7 @@ extension WholeCluster {
     /// Has the cluster discard items that are not backed up, and then backs up all keys.
     ///
     /// The discarded items are still in their owners' memory, where the scan finds them.
-    mutating func chooseForgottenKeys() throws(Finding) {
+    mutating func backUpDiscardedKeys() throws(Finding) {
         guard let ring = leaderControl?.topology?.ring else { return }
         let kept = Array("key-1".utf8)
         try backUp(adding: [kept], removing: ring.backups.prefixes.filter { $0 != kept })
@@ -184,7 +184,7 @@ extension WholeCluster {
         let served = value(on: owner, notBefore: lowest)
         let stored = value(on: owner, notBefore: .lowest)
         let backedUp = value(on: node, notBefore: max(lowest, role.bound))
-        if served != stored { world.coverage.add(.forgottenKeysChosen) }
+        if served != stored { world.coverage.add(.discardedKeysBackedUp) }
         guard let backedUp, backedUp != served else { return }
         throw Finding(
             "an invalid item is not backed up",

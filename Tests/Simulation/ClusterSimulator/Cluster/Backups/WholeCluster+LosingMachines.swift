@@ -35,7 +35,7 @@ extension WholeCluster {
         if backups.random.chance(permille: 500) { try delayBackupNode() }
         if backups.random.chance(permille: 350) { try loseOwnerWithWrite() }
         if backups.random.chance(permille: 350) { try loseReplyAndOwner() }
-        if backups.random.chance(permille: 350) { try chooseForgottenKeys() }
+        if backups.random.chance(permille: 350) { try backUpDiscardedKeys() }
         (areClientsHeld, backups.isDrilling) = (false, false)
         try backUp(adding: [], removing: leaderControl?.topology?.ring.backups.prefixes ?? [])
         // The other drills count on a ledger in which no change was lost.

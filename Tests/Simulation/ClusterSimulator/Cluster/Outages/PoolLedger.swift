@@ -10,7 +10,7 @@ struct PoolLedger {
         /// No address, because the cluster keeps the key.
         case none
         case machine(Int)
-        /// Every address, because the cluster forgets keys whose address it does not know.
+        /// Every address, because the cluster discards keys whose address it does not know.
         case any
 
         func includes(_ index: Int) -> Bool { self == .any || self == .machine(index) }
@@ -27,9 +27,9 @@ struct PoolLedger {
     var starts: [Int64]
     /// The time at which each node was first a member.
     var admissions: [NodeID: Int64] = [:]
-    /// The newest table seen, and the newest epoch in which items were forgotten.
+    /// The newest table seen, and the newest epoch in which items were discarded.
     var table: Topology?
-    var forgettingEpoch: UInt64 = 0
+    var discardingEpoch: UInt64 = 0
     /// For each address bound's epoch, the start of the process that reopened the address.
     var reopenings: [UInt64: Int64] = [:]
 

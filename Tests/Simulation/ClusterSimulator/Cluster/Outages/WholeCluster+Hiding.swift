@@ -60,7 +60,7 @@ extension WholeCluster {
             try dropWrites(at: other, whileAvoiding: victim)
         }
         let own = keys.indices.filter { $0 % 3 != 0 }
-        let model = try takeDown(victim, askedFor: own, isForgotten: false)
+        let model = try takeDown(victim, askedFor: own, isDiscarded: false)
         try readHidden(own, at: victim, model)
         if settings.movesItems, pool.random.chance(permille: 600),
             let other = pool.random.pick(owners.filter { $0 !== victim })
@@ -88,9 +88,9 @@ extension WholeCluster {
         at second: ClusterNode, whileAvoiding first: ClusterNode
     ) throws(Finding) {
         world.note("drill: a client avoids \(first.name) while \(second.name) restarts too")
-        try takeDown(first, askedFor: [], isForgotten: false)
+        try takeDown(first, askedFor: [], isDiscarded: false)
         let model = try takeDown(
-            second, askedFor: Array(keys.indices), isForgotten: false, failsOver: false)
+            second, askedFor: Array(keys.indices), isDiscarded: false, failsOver: false)
         for key in keys.indices {
             guard let loop = first.process?.loops.first, case .serve? = verdict(loop, key) else {
                 continue

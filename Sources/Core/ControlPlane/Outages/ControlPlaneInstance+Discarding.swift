@@ -5,9 +5,9 @@ import Primitives
 import SWIM
 
 extension ControlPlaneInstance {
-    /// Returns a command to forget the items of an address that has closed or reopened.
-    func forgetting(at now: Instant) -> Command? {
-        // An outdated state would forget again what an earlier leader has dealt with.
+    /// Returns a command to discard the items of an address that has closed or reopened.
+    func discarding(at now: Instant) -> Command? {
+        // An outdated state would discard again what an earlier leader has dealt with.
         guard appliedIndex >= leaderState?.inheritedIndex ?? 0 else { return nil }
         return AddressWatch(self)?.next { process in
             process.id == id
@@ -28,7 +28,7 @@ extension ControlPlaneInstance {
             && topology.members.contains { $0.id == id && $0.bootID < identity.bootID }
     }
 
-    /// Lets this process answer clients once its loops have a table with nothing left to forget.
+    /// Lets this process answer clients once its loops have a table with nothing left to discard.
     mutating func continueReopening(_ effects: inout [Effect]) {
         guard lease.isReopening else { return }
         reopening.epoch = reopening.clearedEpoch(of: self)

@@ -4,7 +4,7 @@ import Testing
 @testable import Placement
 
 /// Tests which keys a table invalidates when a client address closes or reopens.
-@Suite struct ForgettingTests {
+@Suite struct DiscardingTests {
     private let keys = (0..<2_000).map { Array("key:\($0)".utf8) }
 
     private func cluster(_ kind: RingSettings.Kind, _ setting: AfterOutage) throws -> Topology {
@@ -12,7 +12,7 @@ import Testing
     }
 
     /// Returns the numbers of the keys whose items became invalid in the table's own epoch.
-    private func forgotten(in topology: Topology) throws -> [Int] {
+    private func discarded(in topology: Topology) throws -> [Int] {
         let table = try RoutingTable(topology, for: NodeID(0))
         return keys.indices.filter { number in
             let key = keys[number]
@@ -31,14 +31,14 @@ import Testing
     }
 
     @Test(arguments: [AfterOutage.auto, .forget])
-    func ketamaForgetsExactlyTheKeysOfTheAddress(setting: AfterOutage) throws {
+    func ketamaDiscardsExactlyTheKeysOfTheAddress(setting: AfterOutage) throws {
         let whole = try cluster(.ketama, setting)
         let absent = whole.members[1]
         let rest = try whole.changing(members: [whole.members[0], whole.members[2]])
         for topology in [whole, rest] {
-            #expect(topology.forgetsItems(of: absent))
-            let next = try topology.forgettingItems(of: absent, setting, mayReturn: false)
-            #expect(try forgotten(in: next) == ketamaKeys(of: 1, whole.members))
+            #expect(topology.discardsItems(of: absent))
+            let next = try topology.discardingItems(of: absent, setting, mayReturn: false)
+            #expect(try discarded(in: next) == ketamaKeys(of: 1, whole.members))
             #expect(topology.losers(to: next).isEmpty)
         }
     }
@@ -47,13 +47,13 @@ import Testing
     func onlyForgetCoversKeysOfUnknownAddress(kind: RingSettings.Kind) throws {
         let topology = try cluster(kind, .forget)
         var node = topology.members[0]
-        #expect(try !cluster(kind, .auto).forgetsItems(of: node))
-        #expect(try !cluster(.ketama, .keep).forgetsItems(of: node))
-        #expect(topology.forgetsItems(of: node))
-        let next = try topology.forgettingItems(of: node, .forget, mayReturn: false)
-        #expect(try forgotten(in: next).count == keys.count)
+        #expect(try !cluster(kind, .auto).discardsItems(of: node))
+        #expect(try !cluster(.ketama, .keep).discardsItems(of: node))
+        #expect(topology.discardsItems(of: node))
+        let next = try topology.discardingItems(of: node, .forget, mayReturn: false)
+        #expect(try discarded(in: next).count == keys.count)
         node.isNear = true
-        #expect(!topology.forgetsItems(of: node))
+        #expect(!topology.discardsItems(of: node))
     }
 
     /// Returns a cluster that follows clients which take CRC-32 mod 3 of the keys with a prefix.
@@ -78,7 +78,7 @@ import Testing
     }
 
     @Test(arguments: AfterOutage.allCases)
-    func thePredictedLossIsWhatIsOwnedOrForgotten(setting: AfterOutage) throws {
+    func thePredictedLossIsWhatIsOwnedOrDiscarded(setting: AfterOutage) throws {
         let followed = try ["", "key:"].map { try crossed(following(prefix: $0).planned)[1] }
         for table in try followed + [cluster(.xxh3, .auto), cluster(.ketama, .auto)] {
             let topology = try setting.applied(to: table)
@@ -88,9 +88,9 @@ import Testing
                     let key = keys[number]
                     return routes.route(key.span.bytes, KeyHash(of: key.span.bytes)).owner == 1
                 })
-            if topology.forgetsItems(of: node) {
-                let next = try topology.forgettingItems(of: node, setting, mayReturn: false)
-                lost.formUnion(try forgotten(in: next))
+            if topology.discardsItems(of: node) {
+                let next = try topology.discardingItems(of: node, setting, mayReturn: false)
+                lost.formUnion(try discarded(in: next))
             }
             let predicted = try topology.lostShares(of: [[node]])[0]
             let share = Double(lost.count) / Double(keys.count)
@@ -101,23 +101,23 @@ import Testing
     }
 
     @Test(arguments: [AfterOutage.auto, .forget])
-    func followedKeysAreForgottenByTheirHome(setting: AfterOutage) throws {
+    func followedKeysAreDiscardedByTheirHome(setting: AfterOutage) throws {
         let (planned, function) = try following(prefix: "key:1")
         let node = planned.members[1]
-        #expect(!planned.forgetsItems(of: node))
+        #expect(!planned.discardsItems(of: node))
         let expected = keys.indices.filter { number in
             let key = keys[number]
             return function.bucket(of: key.span.bytes).map { $0.bucket == 1 }
                 ?? (setting == .forget)
         }
         for topology in try crossed(planned) {
-            #expect(topology.forgetsItems(of: node))
-            let next = try topology.forgettingItems(of: node, setting, mayReturn: false)
-            #expect(try forgotten(in: next) == expected)
+            #expect(topology.discardsItems(of: node))
+            let next = try topology.discardingItems(of: node, setting, mayReturn: false)
+            #expect(try discarded(in: next) == expected)
         }
     }
 
-    @Test func aNodeLosesAllItsItemsOnlyIfAllItsKeysAreForgotten() throws {
+    @Test func aNodeLosesAllItsItemsOnlyIfAllItsKeysAreDiscarded() throws {
         func losesAll(_ topology: Topology) -> Bool {
             AddressKeys(of: topology.members[1], in: topology).includeAllOwned
         }
@@ -131,7 +131,7 @@ import Testing
         }
     }
 
-    @Test func aRingForgetsUpToTheSamplesOfOtherAddresses() throws {
+    @Test func aRingDiscardsUpToTheSamplesOfOtherAddresses() throws {
         let (nodes, function) = (members(2), try PositionFunction([ClientRule(.crc32, .ring)]))
         let samples = [(1 << 30, 0), (2 << 30, 1), (3 << 30, 0)].map { bucket, index in
             ClientHomes.Sample(bucket: UInt64(bucket), member: nodes[index].id)
@@ -139,17 +139,17 @@ import Testing
         var ring = RingSettings()
         ring.following = Following(function, try ClientHomes(function, samples: [samples]))
         let next = try Topology(founding: nodes, ring: ring)
-            .forgettingItems(of: nodes[1], .auto, mayReturn: false)
+            .discardingItems(of: nodes[1], .auto, mayReturn: false)
         let expected = keys.indices.filter { number in
             let key = keys[number]
             return (1 << 30..<3 << 30).contains(function.bucket(of: key.span.bytes)?.bucket ?? 0)
         }
-        #expect(try forgotten(in: next) == expected)
+        #expect(try discarded(in: next) == expected)
     }
 
-    @Test func ownersRecallTheCopiesOfForgottenKeysOnly() throws {
+    @Test func ownersRecallTheCopiesOfDiscardedKeysOnly() throws {
         let topology = try cluster(.ketama, .auto)
-        let next = try topology.forgettingItems(of: topology.members[1], .auto, mayReturn: false)
+        let next = try topology.discardingItems(of: topology.members[1], .auto, mayReturn: false)
         #expect(
             topology.members.map { topology.keepsAll(of: $0.id, in: next) } == [true, false, true])
     }
@@ -157,10 +157,10 @@ import Testing
     @Test func aProcessThatWasCutOffKeepsItsClaimAndAnHeirDoesNot() throws {
         let whole = try cluster(.ketama, .auto)
         var node = whole.members[1]
-        let closed = try whole.losing(node.id).forgettingItems(of: node, .auto, mayReturn: true)
+        let closed = try whole.losing(node.id).discardingItems(of: node, .auto, mayReturn: true)
         #expect(closed.previousOwners.map(\.id) == [node.id])
         (node.heirOf, node.bootID) = (node.bootID, node.bootID + 1)
-        let reopened = try closed.forgettingItems(of: node, .auto, mayReturn: false)
+        let reopened = try closed.discardingItems(of: node, .auto, mayReturn: false)
         #expect(reopened.previousOwners.isEmpty)
     }
 
@@ -169,7 +169,7 @@ import Testing
         let node = whole.members[1]
         let later = try whole.losing(node.id).inNextEpoch().inNextEpoch()
         #expect(later.previousOwners.map(\.id) == [node.id])
-        let closed = try later.forgettingItems(of: node, .auto, mayReturn: true)
+        let closed = try later.discardingItems(of: node, .auto, mayReturn: true)
         #expect(closed.previousOwners.isEmpty)
     }
 
@@ -179,7 +179,7 @@ import Testing
         let moving = try #require(
             try whole.beginningHandOff(
                 of: [arc], from: whole.members[1].id, to: whole.members[0].id))
-        let next = try moving.forgettingItems(of: whole.members[1], .auto, mayReturn: false)
+        let next = try moving.discardingItems(of: whole.members[1], .auto, mayReturn: false)
         #expect(next.handOffs == moving.handOffs)
         let switched = try #require(try next.switchingHandOff(moving.epoch))
         let record = switched.records[switched.records.index(covering: arc.mark)]
@@ -188,13 +188,13 @@ import Testing
 }
 
 extension Topology {
-    fileprivate func forgetsItems(of member: Member) -> Bool {
-        AddressKeys(of: member, in: self).areForgotten
+    fileprivate func discardsItems(of member: Member) -> Bool {
+        AddressKeys(of: member, in: self).areDiscarded
     }
 
-    fileprivate func forgettingItems(
+    fileprivate func discardingItems(
         of member: Member, _ setting: AfterOutage, mayReturn: Bool
     ) throws -> Topology {
-        try AddressKeys(of: member, in: self).forgetting(setting, mayReturn: mayReturn)
+        try AddressKeys(of: member, in: self).discarding(setting, mayReturn: mayReturn)
     }
 }

@@ -69,10 +69,10 @@ extension WholeCluster {
         return homes
     }
 
-    /// True while a copy of a forgotten item may still be on its way out.
+    /// True while a copy of a discarded item may still be on its way out.
     var areCopiesBeingRecalled: Bool {
         nodes.contains { node in
-            node.process.map { $0.control.installedEpoch < pool.forgettingEpoch } ?? true
+            node.process.map { $0.control.installedEpoch < pool.discardingEpoch } ?? true
                 || world.now < pool.starts[node.index] + 2 * ReadSessions.longestLease
         }
     }
@@ -109,7 +109,7 @@ extension WholeCluster {
 
     // MARK: The drill
 
-    /// Takes an address down under a hashing client in some runs, and then turns forgetting off.
+    /// Takes an address down under a hashing client in some runs, and then turns discarding off.
     ///
     /// The later drills demand that restarts keep items.
     mutating func dropWrites() throws(Finding) {
@@ -123,7 +123,7 @@ extension WholeCluster {
             let heirs = victims.filter { $0.hasDisk && $0.keeper.usesMemoryFile }
             if let victim = pool.random.pick(heirs.isEmpty ? victims : heirs) {
                 let own = keys.indices.filter { pool.homes[$0].home.includes(victim.index) }
-                try takeDown(victim, askedFor: own, isForgotten: true)
+                try takeDown(victim, askedFor: own, isDiscarded: true)
             }
         }
         if pool.random.chance(permille: 300) { try dropWritesByUnknownHash() }
@@ -144,16 +144,16 @@ extension WholeCluster {
 
     /// Stops and starts a node, and returns the memcached pool that saw the same commands.
     ///
-    /// Only forgetting protects the reads of a client that fails over, so `isForgotten` adds them.
+    /// Only discarding protects the reads of a client that fails over, so `isDiscarded` adds them.
     /// A client that has no other address left does not fail over.
     @discardableResult
     mutating func takeDown(
-        _ node: ClusterNode, askedFor own: [Int], isForgotten: Bool, failsOver: Bool = true
+        _ node: ClusterNode, askedFor own: [Int], isDiscarded: Bool, failsOver: Bool = true
     ) throws(Finding) -> MemcachedPool {
         var model = MemcachedPool(count: nodes.count)
         guard let bootID = node.process?.bootID else { return model }
         let home = node.index
-        model.homesAsOf = isForgotten ? world.now : nil
+        model.homesAsOf = isDiscarded ? world.now : nil
         let began = world.now
         for key in own { try write(key, at: home, &model) }
         world.note("drill: the address of \(node.name) closes under a hashing client")
@@ -170,7 +170,7 @@ extension WholeCluster {
         if isOrderly || pool.random.chance(permille: 750), try awaitRemoval(of: node, bootID),
             failsOver
         {
-            try failOver(own, from: home, reads: isForgotten, &model)
+            try failOver(own, from: home, reads: isDiscarded, &model)
         }
         isShuttingDown = false
         try start(home)
@@ -240,9 +240,9 @@ extension WholeCluster {
             "\(operation.brief) through m\(server) is told \(value), whose write was dropped")
     }
 
-    /// Checks that no node can serve a copy of an item that its owner's installed table forgets.
-    func judgeCopies(ofForgottenKeysOf index: Int, _ process: ClusterProcess) throws(Finding) {
-        guard pool.forgettingEpoch > 0, let table = process.table else { return }
+    /// Checks that no node can serve a copy of an item that its owner's installed table discards.
+    func judgeCopies(ofDiscardedKeysOf index: Int, _ process: ClusterProcess) throws(Finding) {
+        guard pool.discardingEpoch > 0, let table = process.table else { return }
         for (key, bytes) in keys.enumerated() {
             let bound = table.minVersion(of: bytes.span.bytes, hashes[key])
             for holder in nodes.withGuests where holder.index != index {
@@ -257,7 +257,7 @@ extension WholeCluster {
                     let version = shard.version(of: bytes, at: now), version < bound
                 else { continue }
                 throw Finding(
-                    "no copy outlives the forgetting of its item",
+                    "no copy outlives the discarding of its item",
                     "\(holder.name) still serves version \(version.value) of key-\(key)")
             }
         }

@@ -5,8 +5,8 @@ import Testing
 
 @testable import ControlPlane
 
-/// Tests the moments at which a cluster forgets the items of a client address.
-@Suite struct ForgettingTests {
+/// Tests the moments at which a cluster discards the items of a client address.
+@Suite struct DiscardingTests {
     private let seeds = Start.join(["a:21211"])
 
     private func formed(_ setting: AfterOutage = .auto) throws -> TestNodes {
@@ -19,16 +19,16 @@ import Testing
         return cluster
     }
 
-    /// Returns the forgettings so far, as `name closes` or `name opens`.
+    /// Returns the discardings so far, as `name closes` or `name opens`.
     private func moments(_ cluster: TestNodes) -> [String] {
         cluster["a"].events.compactMap { event in
-            guard case .tableChanged(_, .forgetItems(let address, _, _)) = event else { return nil }
+            guard case .tableChanged(_, .discardItems(let address, _, _)) = event else { return nil }
             return "\(address.member.name) \(address.isOpen ? "opens" : "closes")"
         }
     }
 
     @Test(arguments: [true, false])
-    func anAddressForgetsWhenItClosesAndWhenItReopens(isOrderly: Bool) throws {
+    func anAddressDiscardsWhenItClosesAndWhenItReopens(isOrderly: Bool) throws {
         var cluster = try formed()
         if isOrderly { cluster.step(.leave, on: "c") } else { cluster.nodes["c"] = nil }
         cluster.run(milliseconds: 8_000)
@@ -41,7 +41,7 @@ import Testing
         #expect(cluster["a"].instance.state.addresses.entries.isEmpty)
     }
 
-    @Test func aQuickRestartAnswersOnceItHasForgottenAndBeforeItIsAdmitted() throws {
+    @Test func aQuickRestartAnswersOnceItHasDiscardedAndBeforeItIsAdmitted() throws {
         var cluster = try formed()
         try cluster.start("c", seeds, bootID: 2, heirOf: 1)
         for _ in 0..<1_000 where cluster["c"].lease.isReopening { cluster.run(milliseconds: 1) }
@@ -106,7 +106,7 @@ import Testing
         #expect(moments(cluster) == ["c closes"] && cluster.members("c") == ["a", "b", "c"])
     }
 
-    @Test func newNodesAndDrainsForgetNothing() throws {
+    @Test func newNodesAndDrainsDiscardNothing() throws {
         var cluster = try formed(.forget)
         try cluster.start("d", seeds)
         let drain = Request.steer(.drain(.init(Member.id(ofName: "b"), bootID: 1)))
