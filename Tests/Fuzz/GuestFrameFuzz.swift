@@ -73,7 +73,7 @@ private struct GuestOwner {
         case .acknowledged(let copy):
             precondition(pass.isLeaseLink && copy.reads <= 15)
             _ = rounds.acknowledge(copy, by: Self.guest, &sessions, at: now)
-        case .forgotten(let session): sessions.forgotten(session, by: Self.guest)
+        case .forgotten(let session): sessions.confirmRecall(session, by: Self.guest)
         case .release(let release):
             precondition(release.reads <= 15)
             for hash in release.hashes {

@@ -13,7 +13,7 @@ public struct ReadLease: Equatable, Sendable {
     private var first: UInt64?
     /// The newest session that the owner has recalled, kept so that a delayed grant cannot reopen
     /// it.
-    private var forgotten: UInt64 = 0
+    private var revoked: UInt64 = 0
     /// The send time of the latest renewal request that was granted.
     private var latestEcho = Instant(nanoseconds: .min)
     /// The time of the last request to the owner.
@@ -53,7 +53,7 @@ public struct ReadLease: Equatable, Sendable {
     public mutating func apply(_ grant: ReadSessions.Grant, echo: Instant) {
         // Ignore a grant that is out of order, is for a recalled session, or echoes an impossible
         // time.
-        guard echo > latestEcho, grant.session > forgotten,
+        guard echo > latestEcho, grant.session > revoked,
             echo.nanoseconds <= .max - ReadSessions.longestLease
         else { return }
         latestEcho = echo
@@ -84,8 +84,8 @@ public struct ReadLease: Equatable, Sendable {
     ///
     /// An owner's session numbers increase even across restarts, so all earlier sessions have ended
     /// too. Grants and recalls use different links, so a grant may arrive after its recall.
-    public mutating func forget(_ session: UInt64) {
-        forgotten = max(forgotten, session)
+    public mutating func revoke(_ session: UInt64) {
+        revoked = max(revoked, session)
         guard session == self.session else { return }
         self.session = 0
         end = Instant(nanoseconds: .min)

@@ -50,8 +50,8 @@ public struct ReadLeaseTable: Sendable {
     /// Drops the lease of a session that its owner has recalled, and returns its slot.
     ///
     /// From then on no event loop serves a copy from that session.
-    public mutating func forget(_ session: UInt64, of owner: NodeID) -> Int? {
-        change(owner) { $0.forget(session) }
+    public mutating func revoke(_ session: UInt64, of owner: NodeID) -> Int? {
+        change(owner) { $0.revoke(session) }
     }
 
     private mutating func change(_ owner: NodeID, _ body: (inout ReadLease) -> Void) -> Int? {
@@ -70,7 +70,7 @@ public struct ReadLeaseTable: Sendable {
         entries.first { $0.owner == owner }?.lease.wasGiven(session) ?? false
     }
 
-    /// Returns the confirmation that a recalled session's copies were dropped by ``forget(_:of:)``.
+    /// Returns the confirmation that a recalled session's copies were dropped by ``revoke(_:of:)``.
     ///
     /// The result is nil if the session may belong to a previous process.
     public func answer(toRecallOf session: UInt64, by owner: NodeID) -> CoherenceMessage.Body? {

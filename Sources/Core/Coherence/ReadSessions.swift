@@ -144,14 +144,14 @@ public struct ReadSessions: Sendable {
     ) -> Grant? {
         observe(now)
         let now = latest
-        if now >= nextSweep { forgetEnded(at: now) }
+        if now >= nextSweep { removeEnded(at: now) }
         var nanoseconds = min(Self.longestLease, serveUntil.nanoseconds - now.nanoseconds)
         guard nanoseconds > 0, isLending else { return nil }
         guard link == nil || holders.count < Self.holderLimit || places[id] != nil else {
             return nil
         }
         let place = place(of: id, bootID: bootID)
-        forgetEnded(of: place, at: now)
+        removeEnded(of: place, at: now)
         // The holder has restarted. Close its old sessions but keep tracking them, because the
         // previous process may still be serving copies.
         if holders[place].bootID != bootID { replaceBootID(place, bootID) }
@@ -307,7 +307,7 @@ public struct ReadSessions: Sendable {
     /// A node calls this when it loses arcs or its items are invalidated. Other nodes must not rely
     /// on that change until ``isRecallDone(at:)`` reports that all copies are gone.
     public mutating func recallAll(at now: Instant) -> [(holder: NodeID, session: UInt64)] {
-        forgetEnded(at: now)
+        removeEnded(at: now)
         recalled.removeAll()
         for place in holders.indices {
             for index in holders[place].sessions.indices {
@@ -322,7 +322,7 @@ public struct ReadSessions: Sendable {
     }
 
     /// Records that a holder has dropped all copies of a session, after a recall or unasked.
-    public mutating func forgotten(_ session: UInt64, by id: NodeID) {
+    public mutating func confirmRecall(_ session: UInt64, by id: NodeID) {
         guard let (place, index) = find(session, id) else { return }
         holders[place].sessions.remove(at: index)
     }
@@ -354,16 +354,16 @@ public struct ReadSessions: Sendable {
     }
 
     /// Drops expired sessions, and then the holders that have no sessions left.
-    private mutating func forgetEnded(at now: Instant) {
+    private mutating func removeEnded(at now: Instant) {
         nextSweep = now + Interval(nanoseconds: Self.renewalInterval)
-        for place in holders.indices { forgetEnded(of: place, at: now) }
+        for place in holders.indices { removeEnded(of: place, at: now) }
         bans.expire(at: now)
         holders.removeAll { $0.sessions.isEmpty }
         guard holders.count < places.count else { return }
         places = Dictionary(uniqueKeysWithValues: zip(holders.map(\.id), holders.indices))
     }
 
-    private mutating func forgetEnded(of place: Int, at now: Instant) {
+    private mutating func removeEnded(of place: Int, at now: Instant) {
         while let index = holders[place].sessions.firstIndex(where: { $0.end <= now }) {
             let ended = holders[place].sessions.remove(at: index)
             if ended.isOwing { bans.ban(holders[place].name, at: ended.end) }

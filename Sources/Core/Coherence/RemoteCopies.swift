@@ -174,7 +174,7 @@ public struct RemoteCopies: Sendable {
 
     /// Stops tracking a key, and returns the copy that the caller must remove from storage, if any.
     @discardableResult
-    public mutating func forget(_ hash: KeyHash) -> Stored? {
+    public mutating func remove(_ hash: KeyHash) -> Stored? {
         guard let copy = copies.removeValue(forKey: Slot(hash)) else { return nil }
         guard copy.fetch == 0 else { return nil }
         charge(-copy.byteCount)
@@ -182,12 +182,12 @@ public struct RemoteCopies: Sendable {
     }
 
     /// Removes the entries of matching keys, but leaves their items in storage.
-    public mutating func forget(where isMeant: (RawSpan, KeyHash) -> Bool) {
+    public mutating func removeAll(where isMeant: (RawSpan, KeyHash) -> Bool) {
         for hash in sortedHashes {
             guard let copy = copies[Slot(hash)], isMeant(copy.key.span.bytes, hash) else {
                 continue
             }
-            forget(hash)
+            remove(hash)
         }
     }
 
@@ -212,7 +212,7 @@ public struct RemoteCopies: Sendable {
                 copy.fetch == 0 ? Self.ageNanoseconds : max(copy.wait, Self.fetchNanoseconds)
             let isVoid = now.nanoseconds - copy.since.nanoseconds >= longest
             guard isVoid || isOver(copy.owner, copy.session) else { continue }
-            if let copy = forget(hash) { gone.append(copy) }
+            if let copy = remove(hash) { gone.append(copy) }
         }
         return gone
     }

@@ -301,7 +301,7 @@ extension ControlPlaneInstance {
             effects.append(.install(TableUpdate(after, flushes: knownFlushes)))
             announce(command, before, after, time, &effects)
             heat.note(command, epoch: after.epoch, at: now)
-            handOffs.forget(allBut: after.handOffs)
+            handOffs.remove(allBut: after.handOffs)
             reviewLocks(hasSkippedEntries: false, at: now, &effects)
         }
         if state.pins != pins {
@@ -334,7 +334,7 @@ extension ControlPlaneInstance {
             guard leaderState != nil else { return }
             let members = Set(
                 raft.configuration.members + (state.topology?.members ?? []).map(\.id))
-            leaderState?.forgetDeparted(at: now, isMember: members.contains)
+            leaderState?.removeDeparted(at: now, isMember: members.contains)
         default: break
         }
     }

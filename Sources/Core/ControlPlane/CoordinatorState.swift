@@ -49,9 +49,9 @@ public struct CoordinatorState: Equatable, Sendable {
                 return .unchanged(.outdated)
             }
             self.topology = next
-            if next.ring.backups != topology.ring.backups { backups.forgetCounts() }
+            if next.ring.backups != topology.ring.backups { backups.removeCounts() }
             addresses.note(command, topology)
-            operatorOverrides.forget { next.isMember($0.member, bootID: $0.bootID) }
+            operatorOverrides.removeDrains { next.isMember($0.member, bootID: $0.bootID) }
             locks.dropWaiters { next.isMember($0.node, bootID: $0.bootID) }
             return .changed(epoch: next.epoch)
         } catch { return .unchanged(.impossible) }

@@ -248,8 +248,8 @@ struct LeaderState: Sendable {
     /// The time for which the leader remembers a node that is neither a member nor heard from.
     private static let memory: Duration = .seconds(60)
 
-    /// Forgets the nodes that are long gone, so that changing names cannot fill the lists.
-    mutating func forgetDeparted(at now: Instant, isMember: (NodeID) -> Bool) {
+    /// Removes the nodes that are long gone, so that changing names cannot fill the lists.
+    mutating func removeDeparted(at now: Instant, isMember: (NodeID) -> Bool) {
         let limit = now.advanced(by: .zero - Self.memory)
         entries.removeAll { max($0.end, $0.lastHeard) < limit && !isMember($0.id) }
         arrivals.removeAll { $0.at < limit && !isMember($0.id) }

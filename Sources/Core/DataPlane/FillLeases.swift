@@ -336,12 +336,12 @@ public struct FillLeases: Sendable {
 
     /// Records that this node acquired arcs in `epoch`.
     public mutating func noteEpoch(_ epoch: UInt64, at now: Instant) {
-        forgetEpochs(at: now)
+        pruneEpochs(at: now)
         if epochs.count >= Self.epochLimit { settledEpoch = epochs.removeFirst().epoch }
         epochs.append((epoch, now))
     }
 
-    private mutating func forgetEpochs(at now: Instant) {
+    private mutating func pruneEpochs(at now: Instant) {
         while let first = epochs.first,
             now - first.since >= Self.shieldLength
         {
@@ -365,7 +365,7 @@ public struct FillLeases: Sendable {
     mutating func mayBegin(_ hash: KeyHash, notBefore: Version, at now: Instant) -> Bool {
         beginning = nil
         guard let shieldLimit else { return true }
-        forgetEpochs(at: now)
+        pruneEpochs(at: now)
         guard notBefore.epoch > settledEpoch else { return true }
         if shielded.count >= shieldLimit { shielded.removeAll { $0.until <= now } }
         guard shielded.count < shieldLimit else {

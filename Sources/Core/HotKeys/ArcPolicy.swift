@@ -175,7 +175,7 @@ public struct ArcPolicy<Mark: Hashable & Sendable>: Sendable {
                 decision = cool(index, arc, excess, now)
             }
         }
-        forget(now)
+        prune(now)
         if decision != nil { nextDecision = now + settings.pauseNanoseconds }
         return decision
     }
@@ -273,7 +273,7 @@ public struct ArcPolicy<Mark: Hashable & Sendable>: Sendable {
 
     /// Stops tracking arcs that are idle or no longer hot, unless they are barred from replication
     /// or lost their replicas recently.
-    private mutating func forget(_ now: Int64) {
+    private mutating func prune(_ now: Int64) {
         tracked.removeAll { arc in
             if now < arc.bannedUntil { return false }
             if let demoted = arc.demotedAt, now - demoted < settings.flapNanoseconds {

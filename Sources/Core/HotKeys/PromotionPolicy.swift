@@ -135,11 +135,11 @@ public struct PromotionPolicy: Sendable {
             cool(index, now, &decisions)
         }
         for hash in released { endPin(hash, now, &decisions) }
-        forget(now)
+        prune(now)
     }
 
     /// Stops tracking the keys for which another node is responsible.
-    public mutating func forget(where isOther: ([UInt8]) -> Bool) {
+    public mutating func stopTracking(where isOther: ([UInt8]) -> Bool) {
         tracked.removeAll { isOther($0.key) }
     }
 
@@ -391,7 +391,7 @@ public struct PromotionPolicy: Sendable {
 
     /// Stops tracking keys that are not hot, pinned, recently above the thresholds or recently
     /// demoted.
-    private mutating func forget(_ now: Int64) {
+    private mutating func prune(_ now: Int64) {
         tracked.removeAll { key in
             guard key.state == .warm && key.above == 0 && key.pinned == nil else { return false }
             guard let demoted = key.demotedAt else { return true }

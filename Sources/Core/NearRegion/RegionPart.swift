@@ -149,7 +149,7 @@ public struct RegionPart: ~Copyable {
     ///
     /// The removal is guaranteed to be visible to all readers after ``RegionHeader/settle()``.
     @discardableResult
-    public mutating func forget(_ hash: KeyHash) -> Bool {
+    public mutating func remove(_ hash: KeyHash) -> Bool {
         let bucket = bucket(of: hash)
         guard let slot = slot(of: hash, in: bucket) else { return false }
         change(bucket, slot, to: 0)

@@ -213,7 +213,7 @@ extension Topology {
             epoch: epoch, ring: ring, members: members, overrides: overrides,
             records: ArcRecord.compact(records, limit: Self.recordLimit), handOffs: handOffs,
             after: self)
-        if !previousOwners.isEmpty { next.forgetPreviousOwners() }
+        if !previousOwners.isEmpty { next.prunePreviousOwners() }
         return next
     }
 }

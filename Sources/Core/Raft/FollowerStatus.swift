@@ -15,7 +15,7 @@ extension RaftInstance {
         /// was replaced or restored from a backup.
         ///
         /// A voter in this state has to be replaced. A learner is sent the log again.
-        public var hasForgotten: Bool
+        public var hasLostEntries: Bool
         /// The time of the member's last message.
         public var lastContact: Instant
         /// True while the member is being sent a snapshot.
@@ -31,7 +31,7 @@ extension RaftInstance {
             if case .installing = peer.mode { isInstalling = true }
             return FollowerStatus(
                 id: peer.id, isVoter: configuration.voters.contains(peer.id), match: peer.match,
-                hasForgotten: peer.lapses >= Progress.lapseLimit, lastContact: peer.lastContact,
+                hasLostEntries: peer.lapses >= Progress.lapseLimit, lastContact: peer.lastContact,
                 isInstalling: isInstalling,
                 inFlightMessages: peer.inFlight.count)
         }

@@ -141,14 +141,14 @@ extension RaftInstance {
                 guard bytes <= keepingBytes else { break }
                 base -= 1
             }
-            forget(through: base)
+            drop(through: base)
             bytesSinceSnapshot = 0
             for entry in entries where entry.index > snapshot.index {
                 bytesSinceSnapshot += entry.weight
             }
         }
 
-        private mutating func forget(through base: LogIndex) {
+        private mutating func drop(through base: LogIndex) {
             guard base > baseIndex, let term = term(at: base) else { return }
             let members = configuration(at: base)
             entries.removeFirst(Int(base - baseIndex))

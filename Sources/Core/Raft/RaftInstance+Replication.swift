@@ -100,7 +100,7 @@ extension RaftInstance {
             guard match <= log.lastIndex else { return }
             acknowledge(match, fromPeerAt: position, at: now, &effects)
         case .rejected(let previous, let conflictTerm, let conflictIndex, let lastIndex):
-            if forgetfulLearner(at: position, lastIndex, now) { break }
+            if restartEmptiedLearner(at: position, lastIndex, now) { break }
             if let peer = leadership?.peers[position], lastIndex < peer.match {
                 leadership?.peers[position].denies(at: now, settings)
             }
@@ -171,8 +171,8 @@ extension RaftInstance {
     ///
     /// A diskless learner is allowed to lose its log, because no commit depends on it. The leader
     /// must detect the loss before it promotes the learner. A voter that loses its log is only
-    /// reported (``FollowerStatus/hasForgotten``).
-    private mutating func forgetfulLearner(
+    /// reported (``FollowerStatus/hasLostEntries``).
+    private mutating func restartEmptiedLearner(
         at position: Int, _ lastIndex: LogIndex, _ now: Instant
     ) -> Bool {
         guard let peer = leadership?.peers[position], lastIndex < peer.match,

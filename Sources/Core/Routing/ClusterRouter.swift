@@ -307,7 +307,7 @@ public struct ClusterRouter: ~Copyable {
         let bound = ownBound
         host.forEach(of: host.loop, among: host.loops) { shard in
             // Copies are checked against the address's bound only when they arrive.
-            if shard.epoch < bound { shard.forgetCopies() }
+            if shard.epoch < bound { shard.removeCopies() }
             if shard.store.minVersion < lowest { shard.store.minVersion = lowest }
             if shard.epoch < epoch { shard.adopt(epoch: epoch, counter: counter) }
             shard.fills.noteEpoch(epoch, at: now)

@@ -28,7 +28,7 @@ extension ServiceManager {
     }
 
     /// Frees the previous process's memory and removes it from systemd's file descriptor store.
-    func forgetMemory(_ logger: Logger) {
+    func releaseMemory(_ logger: Logger) {
         let kept = Self.takeDescriptors(named: Self.memoryName)
         guard !kept.isEmpty else { return }
         logger.notice(

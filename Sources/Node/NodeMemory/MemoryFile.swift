@@ -114,7 +114,7 @@ package final class MemoryFile: Sendable {
             }
         }
         // If systemd kept items but is no longer the configured store, those items will go stale.
-        if settings.memoryFile != ServiceManager.name { manager?.forgetMemory(logger) }
+        if settings.memoryFile != ServiceManager.name { manager?.releaseMemory(logger) }
         if let path = settings.memoryFile,
             let file = try open(path, settings, manager, lock, inherited, logger)
         {

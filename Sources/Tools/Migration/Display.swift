@@ -28,7 +28,7 @@ final class Display {
         Self.printError("kiln: \(text)\n")
     }
 
-    /// Prints a warning, unless it has been printed since ``forgetNotes()``.
+    /// Prints a warning, unless it has been printed since ``resetNotes()``.
     func noteOnce(_ text: String) {
         if notes.insert(text).inserted { note(text) }
     }
@@ -49,7 +49,7 @@ final class Display {
         }
     }
 
-    func forgetNotes() { notes = [] }
+    func resetNotes() { notes = [] }
 
     func clearProgress() {
         if showsProgress { Self.printError(ProgressLine.erased) }

@@ -120,7 +120,7 @@ public final class Migration {
             }
         }
         memcached.meter = TrafficMeter()
-        display.forgetNotes()
+        display.resetNotes()
     }
 
     private func reconnect(_ address: ServerTarget, until deadline: Double) throws(MigrationError) {

@@ -55,14 +55,14 @@ extension RandomWalk {
             if bug == .orderSparesFetches {
                 for key in 0..<2 where Self.keys[key] == order.hash {
                     let kept = holders[holder].remoteCopies.session(Self.names[key], order.hash)
-                    if kept != nil { _ = holders[holder].remoteCopies.forget(order.hash) }
+                    if kept != nil { _ = holders[holder].remoteCopies.remove(order.hash) }
                 }
             } else {
-                _ = holders[holder].remoteCopies.forget(order.hash)
+                _ = holders[holder].remoteCopies.remove(order.hash)
             }
             send(.acknowledged(order), from: id, to: ann)
         case .recall(let session):
-            holders[holder].lease.forget(session)
+            holders[holder].lease.revoke(session)
             send(.forgotten(session: session), from: id, to: ann)
         case .copy(let copy): take(copy, holder)
         default: break
@@ -79,7 +79,7 @@ extension RandomWalk {
             var number = copy.number
             if bug == .answersNeedNoFetch {
                 // Treat this answer as the one that the holder is waiting for.
-                _ = holders[holder].remoteCopies.forget(Self.keys[key])
+                _ = holders[holder].remoteCopies.remove(Self.keys[key])
                 number =
                     holders[holder].remoteCopies.register(
                         copy.key, Self.keys[key], session: copy.session, at: now) ?? 0

@@ -17,7 +17,7 @@ extension RandomWalk {
             send(.lease(.init(grant: grant, echo: renewal.clock)), from: ann, to: message.sender)
         case .fetch(let fetch): answer(fetch, of: message.sender)
         case .acknowledged(let order): acknowledge(order, by: message.sender)
-        case .forgotten(let session): sessions.forgotten(session, by: message.sender)
+        case .forgotten(let session): sessions.confirmRecall(session, by: message.sender)
         default: break
         }
     }

@@ -47,14 +47,14 @@ import Testing
         #expect(leases.apply(lease(9, askedAt: 20), from: NodeID(1)) == 0)
         #expect(
             !leases.cells.covers(slot, 7, at: at(30)) && leases.cells.covers(slot, 9, at: at(30)))
-        #expect(leases.forget(9, of: NodeID(1)) == 0)
+        #expect(leases.revoke(9, of: NodeID(1)) == 0)
         #expect(leases.cells.openSession(slot, at: at(30)) == nil)
     }
 
     @Test("who was never asked gives nothing")
     func ignoresStrangers() {
         #expect(leases.apply(lease(7, askedAt: 10), from: NodeID(5)) == nil)
-        #expect(leases.forget(7, of: NodeID(5)) == nil && leases.entries.isEmpty)
+        #expect(leases.revoke(7, of: NodeID(5)) == nil && leases.entries.isEmpty)
     }
 
     @Test("an owner is asked again after a while, for the session that there is")

@@ -85,7 +85,7 @@ import Testing
     @Test("a forgotten session serves nothing from that moment")
     func forgets() {
         var lease = Self.lease()
-        lease.forget(5)
+        lease.revoke(5)
         #expect(lease.session == 0 && !lease.covers(5, at: at(1_001)))
         #expect(!lease.covers(0, at: at(1_001)))
     }
@@ -93,7 +93,7 @@ import Testing
     @Test("a forgotten session never opens again, nor one before it")
     func staysForgotten() {
         var lease = Self.lease()
-        lease.forget(5)
+        lease.revoke(5)
         for (session, echo) in [(UInt64(5), 1_100.0), (4, 1_200), (0, 1_300)] {
             lease.apply(Self.grant(session, 500), echo: at(echo))
             #expect(lease.session == 0 && !lease.covers(session, at: at(echo)))
@@ -105,7 +105,7 @@ import Testing
     @Test("a session that is forgotten before its answer comes is not opened by it")
     func anAnswerUnderWayOpensNothing() {
         var lease = ReadLease()
-        lease.forget(9)
+        lease.revoke(9)
         lease.apply(Self.grant(9, 500), echo: at(1_000))
         #expect(lease.session == 0 && !lease.covers(9, at: at(1_001)))
     }
@@ -113,7 +113,7 @@ import Testing
     @Test("an order about another session ends nothing that is in use")
     func forgetsThatSessionOnly() {
         var lease = Self.lease(6)
-        lease.forget(5)
+        lease.revoke(5)
         #expect(lease.covers(6, at: at(1_001)))
         lease.apply(Self.grant(6, 500), echo: at(1_167))
         #expect(lease.end == at(1_662))
@@ -126,7 +126,7 @@ import Testing
         lease.apply(Self.grant(5, 500), echo: at(1_000))
         #expect(lease.wasGiven(5) && !lease.wasGiven(4))
         lease.apply(Self.grant(8, 500), echo: at(1_100))
-        lease.forget(8)
+        lease.revoke(8)
         // Copies of an earlier session of its own are gone as well.
         #expect(lease.wasGiven(5) && lease.wasGiven(8) && !lease.wasGiven(4))
     }
@@ -134,8 +134,8 @@ import Testing
     @Test("an old order does not make what was forgotten later count again")
     func forgettingOnlyGrows() {
         var lease = Self.lease(9)
-        lease.forget(9)
-        lease.forget(3)
+        lease.revoke(9)
+        lease.revoke(3)
         lease.apply(Self.grant(8, 500), echo: at(1_100))
         #expect(lease.session == 0)
     }

@@ -30,9 +30,9 @@ import Testing
         let (first, second) = (sessions.give(ann, at: at(0)), sessions.give(bob, at: at(0)))
         _ = sessions.recallAll(at: at(1))
         #expect(sessions.isRecallDone(at: at(1)) == false)
-        sessions.forgotten(first, by: ann)
+        sessions.confirmRecall(first, by: ann)
         #expect(sessions.isRecallDone(at: at(2)) == false)
-        sessions.forgotten(second, by: bob)
+        sessions.confirmRecall(second, by: bob)
         #expect(sessions.isRecallDone(at: at(2)) == true)
     }
 
@@ -42,7 +42,7 @@ import Testing
         let first = sessions.give(ann, at: at(0))
         _ = sessions.give(bob, at: at(100))
         _ = sessions.recallAll(at: at(200))
-        sessions.forgotten(first, by: ann)
+        sessions.confirmRecall(first, by: ann)
         #expect(sessions.isRecallDone(at: at(605)) == false)
         #expect(sessions.isRecallDone(at: at(605) + 1) == true)
     }
@@ -52,8 +52,8 @@ import Testing
         var sessions = ReadSessions.settled()
         let first = sessions.give(ann, at: at(0))
         _ = sessions.recallAll(at: at(1))
-        sessions.forgotten(first + 1, by: ann)
-        sessions.forgotten(first, by: bob)
+        sessions.confirmRecall(first + 1, by: ann)
+        sessions.confirmRecall(first, by: bob)
         #expect(sessions.isRecallDone(at: at(2)) == false)
     }
 
@@ -61,7 +61,7 @@ import Testing
     func endsUnasked() {
         var sessions = ReadSessions.settled()
         let first = sessions.give(ann, at: at(0))
-        sessions.forgotten(first, by: ann)
+        sessions.confirmRecall(first, by: ann)
         #expect(sessions.end(of: first, ann, at: at(1)) == nil)
         #expect(!sessions.mayKeep(ann, session: first, at: at(1)))
         #expect(sessions.give(ann, at: at(2)) > first)
@@ -76,7 +76,7 @@ import Testing
         let second = sessions.give(ann, session: first, at: at(2))
         #expect(second > first)
         // The new one belongs to no recall.
-        sessions.forgotten(first, by: ann)
+        sessions.confirmRecall(first, by: ann)
         #expect(sessions.isRecallDone(at: at(3)) == true)
         #expect(sessions.mayKeep(ann, session: second, at: at(3)))
     }
@@ -88,9 +88,9 @@ import Testing
         _ = sessions.recallAll(at: at(1))
         let second = sessions.give(ann, at: at(2))
         #expect(sessions.recallAll(at: at(3)).map(\.session) == [first, second])
-        sessions.forgotten(second, by: ann)
+        sessions.confirmRecall(second, by: ann)
         #expect(sessions.isRecallDone(at: at(4)) == false)
-        sessions.forgotten(first, by: ann)
+        sessions.confirmRecall(first, by: ann)
         #expect(sessions.isRecallDone(at: at(4)) == true)
     }
 

@@ -25,7 +25,7 @@ import Testing
         #expect(
             remoteCopies.session(key, apple) == nil && remoteCopies.count == 0
                 && remoteCopies.byteCount == 0)
-        #expect(remoteCopies.forget(apple) == nil)
+        #expect(remoteCopies.remove(apple) == nil)
         #expect(remoteCopies.sweep(at: at(0)) { _, _ in true }.isEmpty)
     }
 
@@ -80,17 +80,17 @@ import Testing
     @Test("an order ends the copy and gives its key")
     mutating func forgetsCopies() {
         #expect(store() == true)
-        #expect(remoteCopies.forget(apple)?.key == key)
+        #expect(remoteCopies.remove(apple)?.key == key)
         #expect(
             remoteCopies.session(key, apple) == nil && remoteCopies.count == 0
                 && remoteCopies.byteCount == 0)
-        #expect(remoteCopies.forget(apple) == nil)
+        #expect(remoteCopies.remove(apple) == nil)
     }
 
     @Test("an order ends a fetch under way: its answer is not kept, a later fetch's is")
     mutating func forgetsFetches() throws {
         let first = try remoteCopies.fetch(key, apple, at: at(0))
-        #expect(remoteCopies.forget(apple) == nil)
+        #expect(remoteCopies.remove(apple) == nil)
         #expect(
             remoteCopies.complete(apple, fetch: first, session: 7, byteCount: 1, at: at(1)) == nil)
         let second = try remoteCopies.fetch(key, apple, at: at(1))
@@ -198,7 +198,7 @@ import Testing
         let (known, new) = (KeyHash(value: 5), KeyHash(value: 9_999))
         #expect(remoteCopies.register(key, new, at: at(0)) == nil)
         #expect(remoteCopies.register(key, known, session: 8, at: at(0)) != nil)
-        _ = remoteCopies.forget(known)
+        _ = remoteCopies.remove(known)
         #expect(remoteCopies.register(key, new, at: at(0)) != nil)
     }
 
@@ -232,7 +232,7 @@ import Testing
             remoteCopies.complete(pear, fetch: fetch, session: 7, byteCount: 5, at: at(1)) != nil)
         #expect(remoteCopies.byteCount == 20)
         #expect(remoteCopies.register(key, KeyHash(value: 9), at: at(1)) == nil)
-        _ = remoteCopies.forget(apple)
+        _ = remoteCopies.remove(apple)
         #expect(remoteCopies.register(key, KeyHash(value: 9), at: at(1)) != nil)
     }
 
@@ -271,11 +271,11 @@ import Testing
         #expect(store(bytes: 15) == true)
         #expect(other.register(key, pear, at: at(1)) != nil)
         #expect(store(pear, bytes: 6) == false)
-        _ = remoteCopies.forget(apple)
-        _ = remoteCopies.forget(pear)
+        _ = remoteCopies.remove(apple)
+        _ = remoteCopies.remove(pear)
         #expect(store(pear, bytes: 20) == true)
         #expect(other.register(key, apple, at: at(1)) == nil, "nothing is left")
-        _ = remoteCopies.forget(pear)
+        _ = remoteCopies.remove(pear)
         #expect(Self.shared.load(ordering: .relaxed) == 0)
     }
 

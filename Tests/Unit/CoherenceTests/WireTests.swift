@@ -281,12 +281,12 @@ import Testing
                 readCount += 1
                 switch read.body {
                 case .lease(let answer): lease.apply(answer.grant, echo: answer.echo)
-                case .recall(let session): lease.forget(session)
+                case .recall(let session): lease.revoke(session)
                 case .renewal(let renewal):
                     _ = sessions.renew(
                         read.sender, bootID: renewal.bootID, session: renewal.session,
                         at: at(1_000), serveUntil: always)
-                case .forgotten(let session): sessions.forgotten(session, by: read.sender)
+                case .forgotten(let session): sessions.confirmRecall(session, by: read.sender)
                 default: _ = read.protobuf
                 }
             }

@@ -102,7 +102,7 @@ import Testing
             leaderState.note(request, from: id, isNamed: true, at: now)
             leaderState.welcome(id, bootID: 1, at: now)
         }
-        leaderState.forgetDeparted(at: start.advanced(by: .seconds(61))) { $0 == member }
+        leaderState.removeDeparted(at: start.advanced(by: .seconds(61))) { $0 == member }
         #expect(leaderState.entries.map(\.id) == [member, recent])
         #expect(leaderState.arrivals.map(\.id) == [member, recent])
     }

@@ -188,9 +188,9 @@ import Testing
         let holder = ShardHarness()
         #expect(holder.store(Self.item(), key: "k"))
         let count = holder.statistics.items
-        holder.shard.forgetCopy(hash("k"), at: holder.now.instant)
+        holder.shard.removeCopy(hash("k"), at: holder.now.instant)
         #expect(!holder.hasCopy("k") && holder.statistics.items == count - 1)
-        holder.shard.forgetCopy(hash("k"), at: holder.now.instant)
+        holder.shard.removeCopy(hash("k"), at: holder.now.instant)
         #expect(holder.statistics.items == count - 1)
     }
 
@@ -198,7 +198,7 @@ import Testing
     func forgetsCopiesOnly() {
         let holder = ShardHarness()
         _ = holder.run("set k 0 0 1\r\nx\r\n")
-        holder.shard.forgetCopy(hash("k"), at: holder.now.instant)
+        holder.shard.removeCopy(hash("k"), at: holder.now.instant)
         #expect(holder.run("get k\r\n") == "VALUE k 0 1\r\nx\r\nEND\r\n")
     }
 

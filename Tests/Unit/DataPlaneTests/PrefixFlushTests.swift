@@ -285,7 +285,7 @@ import Testing
         #expect(holder.store(item, key: "a:1"))
         sweep(holder)
         #expect(holder.readCopy(.gets, "a:1").map { $0 + "END\r\n" } == owner.run("gets a:1\r\n"))
-        holder.shard.forgetCopy(hash("a:1"), at: holder.now.instant)
+        holder.shard.removeCopy(hash("a:1"), at: holder.now.instant)
         #expect(holder.statistics.items == 0)
     }
 

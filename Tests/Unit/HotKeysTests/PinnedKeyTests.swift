@@ -111,7 +111,7 @@ import Testing
         var harness = Self.harness()
         harness.show(share: 0)
         harness.policy.pins = []
-        harness.policy.forget { $0 == Array("k0".utf8) }
+        harness.policy.stopTracking { $0 == Array("k0".utf8) }
         harness.show(share: 0)
         #expect(harness.actions == [.promote] && harness.policy.count == 0)
     }

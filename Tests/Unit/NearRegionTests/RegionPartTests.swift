@@ -12,9 +12,9 @@ import Testing
         #expect(found == .init(value: Array("value".utf8), session: 5, flags: 7, cas: 9))
         #expect(region.holds("k", of: 5))
         #expect(!region.holds("k", of: 4))
-        #expect(region.forget("k"))
+        #expect(region.remove("k"))
         #expect(region.read("k") == nil)
-        #expect(!region.forget("k"))
+        #expect(!region.remove("k"))
         #expect(region.part(of: "k").count == 0)
     }
 
@@ -102,7 +102,7 @@ import Testing
             let before = model[key]
             if Int.random(in: 0..<4, using: &random) == 0 {
                 allowed = [before, nil]
-                region.forget(key)
+                region.remove(key)
                 model[key] = nil
                 #expect(region.read(key) == nil)
             } else {

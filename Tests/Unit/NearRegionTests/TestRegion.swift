@@ -62,7 +62,7 @@ final class TestRegion {
     }
 
     @discardableResult
-    func forget(_ key: String) -> Bool { part(of: key).part.forget(Self.hash(key)) }
+    func remove(_ key: String) -> Bool { part(of: key).part.remove(Self.hash(key)) }
 
     func holds(_ key: String, of session: UInt64) -> Bool {
         part(of: key).part.holds(Self.hash(key), of: session)

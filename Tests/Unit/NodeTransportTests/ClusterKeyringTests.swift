@@ -79,7 +79,7 @@ struct ClusterKeyringTests {
         let sealed = node.seal([1], .stream, to: "place")
         #expect(former.open(sealed[...], .stream) == nil)
         // It has refused the message, and the link is down.
-        node.forgetForm(at: "place")
+        node.resetForm(at: "place")
         let again = node.seal([1], .stream, to: "place")
         #expect(former.open(again[...], .stream) == [1])
     }

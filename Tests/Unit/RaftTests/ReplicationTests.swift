@@ -82,17 +82,17 @@ import Testing
             term: cluster[leader].term,
             body: .appendResponse(
                 .rejected(previous: 1, conflictTerm: 0, conflictIndex: 1, lastIndex: 0)))
-        func hasForgotten() -> Bool? {
-            cluster[leader].followers.first { $0.id == follower }?.hasForgotten
+        func hasLostEntries() -> Bool? {
+            cluster[leader].followers.first { $0.id == follower }?.hasLostEntries
         }
         for _ in 0..<50 { cluster.step(leader, .received(denial, from: follower)) }
-        #expect(hasForgotten() == false)
+        #expect(hasLostEntries() == false)
         cluster.crash(follower)
         for _ in 0..<8 {
             cluster.run(milliseconds: 50)
             cluster.step(leader, .received(denial, from: follower))
         }
-        #expect(hasForgotten() == true)
+        #expect(hasLostEntries() == true)
     }
 
     /// The hint skips a term per round trip: "the leader can decrement nextIndex to bypass all of

@@ -77,7 +77,7 @@ import Testing
         let client = bench.connect()
         while bench.router.admitsRead(of: client) {}
         #expect(admit(key) == route(key))
-        bench.host.shard.forgetCopy(bench.hash(key), at: bench.now)
+        bench.host.shard.removeCopy(bench.hash(key), at: bench.now)
         #expect(admit(key) == nil)
     }
 

@@ -189,10 +189,10 @@ final class TestedQueue {
         keys.insert(lost)
         keys.insert(other)
         // The first owner's part fails at once, and nothing is waited for at that moment.
-        keys.forget()
+        keys.clear()
         #expect(keys.mayWait(for: other), "a copy could overtake the owner's answer")
         keys.endLine(isIdle: false)
-        keys.forget()
+        keys.clear()
         #expect(!keys.mayWait(for: other) && !keys.mayWait(for: lost))
     }
 }

@@ -97,7 +97,7 @@ import Testing
         #expect(bench.take(gone) == "VA 0 Z\r\n\r\n")
         #expect(!reads.isWaiting && reads.read(of: gone) == nil)
         let closed = wait(500)
-        bench.router.fills.reads.forget(closed)
+        bench.router.fills.reads.remove(closed)
         bench.router.fills.reads.leaseHasEnded(hash)
         let asked = ready(0)
         #expect(asked.isEmpty)

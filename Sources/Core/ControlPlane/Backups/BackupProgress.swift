@@ -32,7 +32,7 @@ public struct BackupProgress: Equatable, Sendable {
     }
 
     /// Drops all counts, because the list of prefixes has changed.
-    mutating func forgetCounts() { entries.removeAll { !$0.counts.isEmpty } }
+    mutating func removeCounts() { entries.removeAll { !$0.counts.isEmpty } }
 }
 
 // In Protobuf's wire format; the schema is CompletedBackup in proto/control.proto.

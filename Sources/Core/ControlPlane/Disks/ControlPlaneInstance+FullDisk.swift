@@ -18,7 +18,7 @@ extension ControlPlaneInstance {
         trust.writesUntilTrust = nil
         effects.append(.happened(.voteGivenUp))
         askAt = now
-        if decidesNothing { forgetUnwritten() }
+        if decidesNothing { dropUnwritten() }
         drain(at: now, &effects)
     }
 
@@ -45,7 +45,7 @@ extension ControlPlaneInstance {
 
     /// Drops the entries that did not reach the disk, which is safe because no one has been told
     /// about them.
-    private mutating func forgetUnwritten() {
+    private mutating func dropUnwritten() {
         leaderState?.pendingRemovals = []
         let persistedIndex = persistedIndex
         queue = queue.map { effect in

@@ -34,7 +34,7 @@ public struct FlushMemory: Equatable, Sendable {
     mutating func add(
         _ prefixes: [[UInt8]], number: UInt64, sweptThrough swept: UInt64, _ topology: Topology
     ) -> Bool {
-        forget(sweptThrough: swept, topology)
+        prune(sweptThrough: swept, topology)
         guard prefixes.count <= PrefixFlush.limit else { return false }
         // A flush supersedes older flushes of longer prefixes that it covers. In sorted order, a
         // prefix directly precedes all strings that start with it, so a binary search finds the
@@ -59,11 +59,11 @@ public struct FlushMemory: Equatable, Sendable {
     /// Returns true if some flush is no longer needed because all members have removed its items.
     func hasSwept(through swept: UInt64, _ topology: Topology) -> Bool {
         var next = self
-        next.forget(sweptThrough: swept, topology)
+        next.prune(sweptThrough: swept, topology)
         return next.flushes.count < flushes.count
     }
 
-    private mutating func forget(sweptThrough swept: UInt64, _ topology: Topology) {
+    private mutating func prune(sweptThrough swept: UInt64, _ topology: Topology) {
         // A removed member may return with its items, so keep the flushes that it missed. Drop them
         // anyway if too many accumulate. The member then discards its items when it returns (see
         // ``hasGap(after:known:applied:)``).

@@ -38,7 +38,7 @@ extension ControlPlaneInstance {
         of name: [UInt8], _ grants: [LockTable.Grant], at now: Instant
     ) {
         guard let lock = state.locks.lock(name) else {
-            locking.clock?.forget(name)
+            locking.clock?.remove(name)
             return
         }
         if grants.contains(where: { $0.name == name }) { locking.clock?.restart(lock, at: now) }

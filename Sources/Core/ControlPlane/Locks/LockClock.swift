@@ -75,7 +75,7 @@ struct LockClock: Sendable {
         nextLook = min(nextLook, end)
     }
 
-    mutating func forget(_ name: [UInt8]) {
+    mutating func remove(_ name: [UInt8]) {
         ends[name] = nil
     }
 

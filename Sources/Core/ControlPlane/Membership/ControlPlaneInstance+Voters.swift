@@ -102,7 +102,7 @@ extension ControlPlaneInstance {
         // serve clients until it is demoted.
         guard let unfit, unfit != id else { return nil }
         let isUseless =
-            hasDeparted(unfit) || hasForgotten(unfit) || leaderState.entry(unfit)?.mayVote == false
+            hasDeparted(unfit) || hasLostEntries(unfit) || leaderState.entry(unfit)?.mayVote == false
         guard isUseless else { return nil }
         return safeRemoval(to: unfit, .demote(unfit), present, at: now)
     }
@@ -139,7 +139,7 @@ extension ControlPlaneInstance {
         let present = rest.filter { voter in
             voter == id
                 || raft.followers.contains {
-                    $0.id == voter && $0.match >= raft.commitIndex && !$0.hasForgotten
+                    $0.id == voter && $0.match >= raft.commitIndex && !$0.hasLostEntries
                         && now < $0.lastContact.advanced(by: heartbeats)
                 }
         }
@@ -153,15 +153,15 @@ extension ControlPlaneInstance {
     private func isSilent(_ server: NodeID, at now: Instant) -> Bool {
         guard server != id else { return false }
         let patience: Duration = .milliseconds(settings.raft.electionMilliseconds.lowerBound)
-        guard leaderState?.entry(server)?.mayVote != false, !hasForgotten(server),
+        guard leaderState?.entry(server)?.mayVote != false, !hasLostEntries(server),
             let follower = raft.followers.first(where: { $0.id == server }),
             now < follower.lastContact.advanced(by: patience)
         else { return true }
         return follower.match == 0 && swim.member(server)?.status.isLive != true
     }
 
-    private func hasForgotten(_ voter: NodeID) -> Bool {
-        raft.followers.contains { $0.id == voter && $0.hasForgotten }
+    private func hasLostEntries(_ voter: NodeID) -> Bool {
+        raft.followers.contains { $0.id == voter && $0.hasLostEntries }
     }
 
     /// Returns true if a node's current process has left gracefully.
@@ -283,8 +283,8 @@ extension ControlPlaneInstance {
         let patience: Duration = .milliseconds(settings.voterReplacementMilliseconds)
         return present.voters.first { voter in
             if voter == id { return !hasDisk || topology.memberIndex(of: id) == nil }
-            // `hasForgotten` means that the voter has lost entries that it acknowledged.
-            if hasDeparted(voter) || hasForgotten(voter) { return true }
+            // `hasLostEntries` means that the voter has lost entries that it acknowledged.
+            if hasDeparted(voter) || hasLostEntries(voter) { return true }
             if leaderState.absentVoters.contains(where: {
                 $0.id == voter && now >= $0.since.advanced(by: patience)
             }) {

@@ -93,7 +93,7 @@ struct HandOffScheduler: Sendable {
     }
 
     /// Drops the reports on finished hand-offs.
-    mutating func forget(allBut present: [HandOff]) {
+    mutating func remove(allBut present: [HandOff]) {
         news.removeAll { item in !present.contains { $0.id == item.report.id } }
     }
 

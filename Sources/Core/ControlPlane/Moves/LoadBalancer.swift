@@ -82,7 +82,7 @@ struct LoadBalancer: Sendable {
             let nodes = nodes(topology, reports, total, isReady)
         else { return nil }
         calmAt = now.advanced(by: Self.pause)
-        memory.forget(at: now)
+        memory.prune(at: now)
         spent.removeAll { now >= $0.at.advanced(by: .seconds(60)) }
         let rest = Self.budget - spent.reduce(0) { $0 + $1.cost }
         let plan = LoadBalancePlan(nodes, total: total, budget: rest, memory)

@@ -102,7 +102,7 @@ public struct OperatorOverrides: Equatable, Sendable {
     }
 
     /// Drops the drains of processes that are no longer members.
-    mutating func forget(allBut isMember: (Drain) -> Bool) {
+    mutating func removeDrains(allBut isMember: (Drain) -> Bool) {
         drains.removeAll { !isMember($0) }
     }
 

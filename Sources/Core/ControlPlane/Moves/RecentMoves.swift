@@ -29,7 +29,7 @@ struct RecentMoves: Sendable {
     mutating func note(_ command: Command, epoch: UInt64, at now: Instant) {
         switch command {
         case .beginHandOff(let arcs, let giver, _, let reason) where reason.isForLoad:
-            forget(at: now)
+            prune(at: now)
             entries += arcs.map { Entry(id: epoch, arc: $0, giver: giver, at: now) }
             entries.removeFirst(max(0, entries.count - Self.entryLimit))
         case .abortHandOff(let id): entries.removeAll { $0.id == id }
@@ -38,7 +38,7 @@ struct RecentMoves: Sendable {
     }
 
     /// Drops expired entries.
-    mutating func forget(at now: Instant) {
+    mutating func prune(at now: Instant) {
         entries.removeAll { now >= $0.at.advanced(by: Self.length) }
     }
 

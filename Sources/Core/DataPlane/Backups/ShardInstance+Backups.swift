@@ -97,7 +97,7 @@ extension ShardInstance {
         if !element.receipts.isEmpty {
             bytes.extracting(element.receipts).withUnsafeBytes { backups.receipts.add($0, at: now) }
         }
-        _ = remoteCopies.forget(hash)
+        _ = remoteCopies.remove(hash)
         store.noteChange(hash)
         backups.storedCount &+= 1
         var attributes = element.attributes

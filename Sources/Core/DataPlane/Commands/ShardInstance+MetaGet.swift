@@ -84,7 +84,7 @@ extension ShardInstance {
             subject.secondsSinceAccess = store.secondsSinceAccess(item, at: now.instant)
         }
         if before.state.contains(.won) && !ignoresStubs {
-            forgetWinner(&subject, command, hash, now)
+            clearWinner(&subject, command, hash, now)
         }
         compose(&subject, command, line, key, now, &reply)
         if !command.meta.has("u") { store.noteRead(item, at: now.instant) }
@@ -136,7 +136,7 @@ extension ShardInstance {
     /// Clears an item's `won` flag if its fill lease has ended and this client may get a new lease.
     ///
     /// The item gets a new CAS, so a late fill from the previous lease holder is rejected.
-    private mutating func forgetWinner(
+    private mutating func clearWinner(
         _ subject: inout MetaGetSubject, _ command: Command, _ hash: KeyHash, _ now: Moment
     ) {
         let state = subject.attributes.state

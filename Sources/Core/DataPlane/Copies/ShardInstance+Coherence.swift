@@ -163,7 +163,7 @@ extension ShardInstance {
         _ request: CoherenceMessage.Invalidation, wasGiven: Bool, at now: Instant
     ) -> CoherenceMessage.Body? {
         guard wasGiven else { return nil }
-        forgetCopy(request.hash, at: now)
+        removeCopy(request.hash, at: now)
         return .acknowledged(request)
     }
 
@@ -266,7 +266,7 @@ extension ShardInstance {
             reply: &reply)
         if result.outcome == .hit && !reply.giveUpGap() { return true }
         // The copy was evicted or has expired.
-        remoteCopies.forget(hash)
+        remoteCopies.remove(hash)
         return false
     }
 
@@ -275,24 +275,24 @@ extension ShardInstance {
         if store.find(key, hash: hash, at: now, notBefore: .lowest)?.isOnFlash == false {
             return true
         }
-        remoteCopies.forget(hash)
+        remoteCopies.remove(hash)
         return false
     }
 
     /// Removes a copy and cancels any fetch of it.
-    public mutating func forgetCopy(_ hash: KeyHash, at now: Instant) {
-        if let copy = remoteCopies.forget(hash) { drop(copy, at: now) }
+    public mutating func removeCopy(_ hash: KeyHash, at now: Instant) {
+        if let copy = remoteCopies.remove(hash) { drop(copy, at: now) }
     }
 
     /// Stops serving and fetching copies of the keys in some arcs, but leaves them in storage.
-    mutating func forgetCopies(in arcs: ArcSet) {
-        remoteCopies.forget { key, hash in arcs.contains(key, hash) }
+    mutating func removeCopies(in arcs: ArcSet) {
+        remoteCopies.removeAll { key, hash in arcs.contains(key, hash) }
         store.endSnapshots()
     }
 
     /// Stops serving and fetching all copies, but leaves them in storage.
-    public mutating func forgetCopies() {
-        remoteCopies.forget { _, _ in true }
+    public mutating func removeCopies() {
+        remoteCopies.removeAll { _, _ in true }
         store.endSnapshots()
     }
 

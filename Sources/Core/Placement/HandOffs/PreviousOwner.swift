@@ -116,9 +116,9 @@ extension Topology {
         former.id == owner.id && owner.heirOf != 0 && owner.heirOf == former.bootID
     }
 
-    /// Forgets a previous owner once its process has exited, or once all its arcs have changed
+    /// Removes a previous owner once its process has exited, or once all its arcs have changed
     /// owner again or been flushed.
-    mutating func forgetPreviousOwners() {
+    mutating func prunePreviousOwners() {
         previousOwners.removeAll { former in
             members.contains {
                 $0.id == former.id && $0.bootID > former.bootID && $0.heirOf != former.bootID

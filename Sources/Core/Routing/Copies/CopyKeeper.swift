@@ -186,9 +186,9 @@ struct CopyKeeper: ~Copyable {
     /// Invalidates all copies fetched in `session`, and returns the reply to send to their owner.
     ///
     /// The copies' memory is freed later.
-    func forget(_ session: UInt64, of owner: NodeID) -> CoherenceMessage.Body? {
+    func revoke(_ session: UInt64, of owner: NodeID) -> CoherenceMessage.Body? {
         host.useLeases(of: owner) { leases in
-            _ = leases.forget(session, of: owner)
+            _ = leases.revoke(session, of: owner)
             return leases.answer(toRecallOf: session, by: owner)
         }
     }

@@ -65,9 +65,9 @@ struct DeferredCommands: ~Copyable {
     }
 
     /// Records that a holder has dropped the copies of a recalled session.
-    func noteForgotten(_ session: UInt64, by holder: NodeID, at now: Instant) {
+    func confirmRecall(_ session: UInt64, by holder: NodeID, at now: Instant) {
         let isDone = host.useSessions(at: now) { sessions in
-            sessions.forgotten(session, by: holder)
+            sessions.confirmRecall(session, by: holder)
             return sessions.isRecallDone(at: now)
         }
         if isDone { host.notify(.copiesRecalled) }

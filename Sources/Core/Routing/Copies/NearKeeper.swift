@@ -218,7 +218,7 @@ struct NearKeeper {
                     guard let count = part.reads(of: hash) else { return }
                     wasHeld = true
                     reads += count
-                    part.forget(hash)
+                    part.remove(hash)
                 }
             }
             guard wasHeld else { return nil }

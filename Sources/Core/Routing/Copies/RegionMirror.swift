@@ -62,7 +62,7 @@ public enum RegionMirror<Region: MirroredRegion> {
     ///
     /// `regions` includes those that are just closing, because their leases may not have ended.
     public static func endCopies(of hash: KeyHash, in regions: [Region]) {
-        for region in regions { region.withPart(of: hash) { $0.forget(hash) } }
+        for region in regions { region.withPart(of: hash) { $0.remove(hash) } }
         RegionHeader.settle()
     }
 

@@ -128,7 +128,7 @@ struct LoopFills {
 
     /// Releases a closing connection's fill leases and cancels its waiting read.
     mutating func disconnect(_ connection: ConnectionNumber, _ forwarder: inout Forwarder, _ responder: inout Responder) {
-        reads.forget(connection)
+        reads.remove(connection)
         let host = host
         let now = forwarder.now
         let number = holder(connection, nil).connection

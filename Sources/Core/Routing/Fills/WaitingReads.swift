@@ -47,7 +47,7 @@ struct WaitingReads: Sendable {
     func read(of connection: ConnectionNumber) -> WaitingRead? { reads[connection] }
 
     /// Removes a connection's read after it was answered or the connection closed.
-    mutating func forget(_ connection: ConnectionNumber) {
+    mutating func remove(_ connection: ConnectionNumber) {
         if !reads.isEmpty { reads.removeValue(forKey: connection) }
     }
 
@@ -112,7 +112,7 @@ struct WaitingReads: Sendable {
                 request.connection, text, isHeld: true, &responder)
             return true
         }
-        forget(request.connection)
+        remove(request.connection)
         text.withUnsafeBytes { responder.complete(request, with: $0) }
         return false
     }
@@ -128,11 +128,11 @@ struct WaitingReads: Sendable {
     /// This does nothing if the read is in flight to the owner, whose reply will answer it.
     mutating func giveUp(_ connection: ConnectionNumber, _ responder: inout Responder) {
         guard let read = reads[connection], case .waiting = read.state else { return }
-        remove(connection, read.hash)
+        stopWaiting(connection, read.hash)
         answer(connection, with: read.losingReply, &responder)
     }
 
-    private mutating func remove(_ connection: ConnectionNumber, _ hash: KeyHash) {
+    private mutating func stopWaiting(_ connection: ConnectionNumber, _ hash: KeyHash) {
         guard var others = waiting[hash.value],
             let place = others.firstIndex(of: connection)
         else { return }

@@ -41,7 +41,7 @@ extension Forwarder {
         resumeBlocked(on: link, &responder)
     }
 
-    mutating func forgetIfRetired(_ number: Int, _ responder: inout Responder) {
+    mutating func removeIfRetired(_ number: Int, _ responder: inout Responder) {
         guard let link = links[number], link.pointee.isRetiring, !link.pointee.isAwaited,
             now >= link.pointee.keptUntil
         else {
@@ -142,7 +142,7 @@ extension Forwarder {
                     at: now, epoch: epoch, output: &looked.pointee.output.bytes)
             }
         }
-        if looked.pointee.isRetiring { forgetIfRetired(link, &responder) }
+        if looked.pointee.isRetiring { removeIfRetired(link, &responder) }
     }
 
     /// Fails the expired requests of a link, which then counts as stalled and takes no new ones.

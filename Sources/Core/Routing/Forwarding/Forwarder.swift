@@ -74,7 +74,7 @@ public struct Forwarder: ~Copyable {
         for number in links.install(table, effects: &responder.effects) {
             // Keep the link until the departing node has answered the requests in flight.
             links[number]?.pointee.isRetiring = true
-            forgetIfRetired(number, &responder)
+            removeIfRetired(number, &responder)
         }
         faults.install(table, isGuest: asGuest != nil)
         repeats.isEnabled = table.topology.hasBackupRoles

@@ -115,7 +115,7 @@ extension ClusterRouter {
             if deferred.acknowledge(copy, by: guest, at: now.instant) { runQueue(copy.hash) }
         case .forgotten(let session):
             guard host.useSessions({ $0.link(of: session, guest) }) == link else { break }
-            deferred.noteForgotten(session, by: guest, at: now.instant)
+            deferred.confirmRecall(session, by: guest, at: now.instant)
         case .fetch(let fetch) where !guests.hotKeys.contains(fetch.key):
             return .copy(.init(number: fetch.number, session: fetch.session, key: fetch.key))
         case .heat(let heat): host.notify(.guest(.heat(heat)))

@@ -85,7 +85,7 @@ extension ClusterRouter {
                     .serves(owner, until: min(lease.echo, now.instant) + GuestMembership.leaseTime))
             )
         case .invalidation(let copy): answer = copies.invalidate(copy, of: owner, at: now.instant)
-        case .recall(let session): answer = copies.forget(session, of: owner)
+        case .recall(let session): answer = copies.revoke(session, of: owner)
         case .hotKeys: _ = host.handle(message)
         default: break
         }
@@ -99,7 +99,7 @@ extension ClusterRouter {
             let session = host.useLeases(of: member.id) { leases in
                 leases.entries.first { $0.owner == member.id }?.lease.session
             }
-            guard let session, session > 0, let notice = copies.forget(session, of: member.id)
+            guard let session, session > 0, let notice = copies.revoke(session, of: member.id)
             else { continue }
             forwarder.sendMessage(notice, toLender: member.id)
         }

@@ -99,7 +99,7 @@ struct OwedDeletes {
             guard host.useOutageLedger({ $0.add(hash, keyBytes: key.count) }) else { return false }
             nextPass.append(key)
             // Programs that read this node's shared memory do not consult the ledger.
-            host.use(hash) { $0.forgetCopy(hash, at: now) }
+            host.use(hash) { $0.removeCopy(hash, at: now) }
             host.notify(.copyEnded(hash))
         }
         debts[key, default: Debt()].add(target, since: since)

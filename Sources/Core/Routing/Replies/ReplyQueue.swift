@@ -263,7 +263,7 @@ struct ReplyQueue: ~Copyable {
         if head == slots.count {
             slots.clear()
             head = 0
-            keys.forget()
+            keys.clear()
         } else if head >= Self.slotLimit {
             slots.removeFirst(head)
             head = 0

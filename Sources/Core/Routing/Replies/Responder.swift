@@ -55,7 +55,7 @@ public struct Responder: ~Copyable {
     mutating func disconnect(_ connection: ConnectionNumber) -> Int {
         guard let queue = replies.connections.find(connection) else { return 0 }
         defer { replies.disconnect(connection) }
-        if !queue.pointee.pauses.isEmpty { waits.forgetPauses(of: connection) }
+        if !queue.pointee.pauses.isEmpty { waits.removePauses(of: connection) }
         return -queue.pointee.notedBytes
     }
 

@@ -79,11 +79,11 @@ struct WaitingKeys {
     /// Finishes gathering keys, and clears the set if `isIdle` says that nothing is pending.
     mutating func endLine(isIdle: Bool) {
         isInLine = false
-        if isIdle { forget() }
+        if isIdle { clear() }
     }
 
     /// Clears the set because nothing is pending, unless keys are being gathered.
-    mutating func forget() {
+    mutating func clear() {
         guard !isInLine else { return }
         waiting = InlineArray(repeating: 0)
         guard hasOrdered else { return }

@@ -46,7 +46,7 @@ extension ClusterRouter {
         guard let queue = responder.replies.connections.find(connection), !queue.pointee.pauses.isEmpty else {
             return
         }
-        if queue.pointee.endPauses(&responder.effects) { fills.reads.forget(connection) }
+        if queue.pointee.endPauses(&responder.effects) { fills.reads.remove(connection) }
     }
 
     /// Ends the waits that have timed out, so that their commands do not wait again.

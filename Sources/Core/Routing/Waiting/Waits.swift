@@ -24,8 +24,8 @@ struct Waits {
     /// A time at or before the earliest deadline.
     fileprivate(set) var nextEnd = Instant.distantFuture
 
-    /// Forgets the pauses of a connection that has closed.
-    mutating func forgetPauses(of connection: ConnectionNumber) {
+    /// Removes the pauses of a connection that has closed.
+    mutating func removePauses(of connection: ConnectionNumber) {
         paused.removeAll { $0.connection == connection }
     }
 

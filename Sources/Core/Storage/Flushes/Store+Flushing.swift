@@ -62,7 +62,7 @@ extension Store {
         flushed.add(flush, below: minVersion)
     }
 
-    private mutating func forget(where isMeant: (FlushedPrefixes.Entry) -> Bool) {
+    private mutating func dropFlushes(where isMeant: (FlushedPrefixes.Entry) -> Bool) {
         let count = flushed.count
         flushed.removeAll(where: isMeant)
         if flushed.count < count { record?.replaceFlushes(by: flushed.flushes) }
@@ -91,7 +91,7 @@ extension Store {
         for flush in flushes where flush.number > known { add(flush, below: minVersion) }
         if flushed.count > flushes.count && !keepsOthers {
             let done = flushSweep.done
-            forget { $0.minVersion <= done && !flushes.lists($0.flush) }
+            dropFlushes { $0.minVersion <= done && !flushes.lists($0.flush) }
         }
         updateFloor()
     }
@@ -170,7 +170,7 @@ extension Store {
             by: .nanoseconds(min(rest, FlushSweep.longestRest(items: index.itemCount))))
         let done = flushSweep.done
         // Cluster flushes are kept after the sweep, to check items that arrive from other nodes.
-        forget { $0.minVersion <= done && $0.flush.number == 0 }
+        dropFlushes { $0.minVersion <= done && $0.flush.number == 0 }
         updateFloor()
     }
 

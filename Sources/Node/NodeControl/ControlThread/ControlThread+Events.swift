@@ -193,7 +193,7 @@ extension ControlThread {
             cluster.moves.withLock { $0.add(move) }
         }
         switch command {
-        case .abortHandOff(let id): cluster.moves.withLock { $0.forget(id) }
+        case .abortHandOff(let id): cluster.moves.withLock { $0.remove(id) }
         // The arcs of earlier hand-offs no longer tell which keys they moved.
         case .beginCrossing, .endCrossing: cluster.moves.withLock { $0 = [] }
         default: break

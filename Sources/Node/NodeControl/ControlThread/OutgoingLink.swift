@@ -105,7 +105,7 @@ extension ControlThread {
     private func drop(_ link: OutgoingLink, _ reason: String) {
         let wasOpen = link.state == .open
         // The peer may come back with a release that understands only the older format.
-        if let target = link.target { cluster.keyring.forgetForm(at: target.text) }
+        if let target = link.target { cluster.keyring.resetForm(at: target.text) }
         _ = link.takeWaiting()
         // A restart in place closes open links too, so only a failed attempt to connect is logged.
         if link.reset(reason, isExpected: wasOpen, at: now), !isEnding, !hasLeft(link.address) {

@@ -64,7 +64,7 @@ extension [ArcMove] {
     }
 
     /// Removes an aborted hand-off.
-    package mutating func forget(_ id: UInt64) { removeAll { $0.id == id } }
+    package mutating func remove(_ id: UInt64) { removeAll { $0.id == id } }
 
     /// Returns a hand-off's name for a log line, with its nodes if they are remembered.
     package func name(of id: UInt64) -> String {

@@ -181,7 +181,7 @@ package final class ClusterKeyring: Sendable {
     }
 
     /// Stops using per-process keys for an address until its node signals support for them again.
-    package func forgetForm(at address: String) {
+    package func resetForm(at address: String) {
         state.withLock { state in
             _ = state.listeners.remove(address)
         }

@@ -174,7 +174,7 @@ package final class HotKeyAggregator: Sendable {
                 let own = table.topology.members[index].id
                 if table.epoch != state.epoch {
                     // Drop keys that have moved: their new owner evaluates them from its own data.
-                    state.policy.forget { !table.owns($0) }
+                    state.policy.stopTracking { !table.owns($0) }
                     state.epoch = table.epoch
                 }
                 state.policy.pins = pins.filter { table.owns($0.key) }.sorted { $0.hash < $1.hash }
