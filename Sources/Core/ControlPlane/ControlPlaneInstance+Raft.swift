@@ -66,8 +66,8 @@ extension ControlPlaneInstance {
 
     /// Carries out queued effects in order, stopping at the first one that must wait for the disk.
     mutating func drain(at now: Instant, _ effects: inout [Effect]) {
-        guard !isDraining else { return }
-        isDraining = true
+        guard !isCarryingOutEffects else { return }
+        isCarryingOutEffects = true
         while writesInFlight == 0, !queue.isEmpty {
             if case .persist(let persistence) = queue[0], hasDisk {
                 queue.removeFirst()
@@ -82,7 +82,7 @@ extension ControlPlaneInstance {
             queue.removeFirst(ready.count)
             for effect in ready { carryOut(effect, at: now, &effects) }
         }
-        isDraining = false
+        isCarryingOutEffects = false
         trustLogIfCaughtUp(at: now, &effects)
     }
 

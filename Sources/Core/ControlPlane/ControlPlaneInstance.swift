@@ -133,7 +133,8 @@ public struct ControlPlaneInstance: Sendable {
     var (writtenIndex, persistedIndex): (UInt64, UInt64)
     /// True while applying entries that were delayed by a slow disk and may be out of date.
     var appliesLate = false
-    var isDraining = false
+    /// True while ``drain(at:_:)`` runs, so that an effect cannot start it again.
+    var isCarryingOutEffects = false
     /// The steps by which this server loses and regains its vote with its disk.
     var trust = DiskTrust()
     /// The index of the last entry applied to ``state``.
