@@ -42,7 +42,8 @@ extension ClusterRouter {
         isBackedUp: Bool,
         for member: Int, of connection: ConnectionNumber, behind reply: inout ReplyBuffer
     ) {
-        let isOrdered = responder.replies.connections.find(connection)?.pointee.keys.isOrdered(hash) == true
+        let isOrdered =
+            responder.replies.connections.find(connection)?.pointee.keys.isOrdered(hash) == true
         if line.mustSend(before: member, isAlone: isBackedUp || isOrdered, of: connection) {
             sendGathered(behind: &reply)
         }

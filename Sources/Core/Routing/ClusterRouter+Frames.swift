@@ -166,7 +166,7 @@ extension ClusterRouter {
 
     /// Appends a frame that refuses another node's request.
     ///
-    /// The request's `text` is returned only with backups, because only backed-up keys wait so long.
+    /// The request's `text` is returned only with backups, because no other keys wait so long.
     public func refuse(
         _ identifier: UInt64, _ reason: ServeGate.Refusal,
         text: UnsafeRawBufferPointer = UnsafeRawBufferPointer(start: nil, count: 0),

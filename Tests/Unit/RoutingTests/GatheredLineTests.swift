@@ -89,7 +89,8 @@ import Testing
     @Test("a key that follows its own write goes alone, so that it can wait for that write")
     func writtenKeyGoesAlone() {
         let client = bench.connect()
-        bench.router.responder.replies.connections.find(client)?.pointee.keys.markOrdered(bench.hash("c"))
+        let queue = bench.router.responder.replies.connections.find(client)
+        queue?.pointee.keys.markOrdered(bench.hash("c"))
         retrieve([("a", 1), ("b", 1), ("c", 1), ("d", 1)], own: [:], of: client)
         #expect(bench.requests(1).map(\.text) == ["get a b\r\n", "get c\r\n", "get d\r\n"])
     }

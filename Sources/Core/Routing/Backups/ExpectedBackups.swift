@@ -1,7 +1,7 @@
 // A node starts with the table of its snapshot, which may be older than the list of backups.
 //
-// By that table, a read of a backed-up key would miss, and a write would get a soft answer whose owed
-// delete destroys the item. So these commands wait until the node has caught up.
+// By that table, a read of a backed-up key would miss, and a write would get a soft answer whose
+// owed delete destroys the item. So these commands wait until the node has caught up.
 import Placement
 import Primitives
 

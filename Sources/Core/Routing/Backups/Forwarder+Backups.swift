@@ -75,15 +75,18 @@ extension Forwarder {
             payload.isEmpty || payload.starts(with: "EN".utf8),
             now < read.beganAt + Outage.writeWait,
             let line = links[link]?.pointee.lines[read.line], let key = parser.key(of: line),
-            let owner = findLink(toOwnerOf: key.span.bytes, &responder.effects).flatMap({ links[$0] }),
-            owner.pointee.takesRequests, repeatRead(read, line, failedOn: nil, &responder)
+            let owner = findLink(toOwnerOf: key.span.bytes, &responder.effects),
+            links[owner]?.pointee.takesRequests == true,
+            repeatRead(read, line, failedOn: nil, &responder)
         else { return false }
         links[link]?.pointee.lines.release(read.line)
         return true
     }
 
     /// Handles a request on a backed-up key that was sent and will get no reply.
-    mutating func lose(backedUp request: PendingRequest, on link: UnsafeMutablePointer<Link>, _ responder: inout Responder) {
+    mutating func lose(
+        backedUp request: PendingRequest, on link: UnsafeMutablePointer<Link>, _ responder: inout Responder
+    ) {
         guard request.line >= 0 else { return responder.fail(request, isKnown: false) }
         let (text, sending) = link.pointee.lines.take(request.line)
         let isRepeated =

@@ -82,7 +82,9 @@ struct LoopBackups {
     }
 
     /// Sends this loop's changes, and wakes the other loops that have work.
-    mutating func send(_ host: any RouterHost, _ forwarder: inout Forwarder, _ effects: inout [RouterEffect]) {
+    mutating func send(
+        _ host: any RouterHost, _ forwarder: inout Forwarder, _ effects: inout [RouterEffect]
+    ) {
         guard let plan else { return }
         let own = UInt64(1) << UInt64(host.loop)
         if stream.isDue || stream.pause != nil || loopsToWake & own != 0 {

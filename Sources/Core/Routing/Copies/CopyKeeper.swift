@@ -220,7 +220,9 @@ struct CopyKeeper: ~Copyable {
     }
 
     @inline(never)
-    private mutating func sendRenewals(_ forwarder: inout Forwarder, _ effects: inout [RouterEffect]) {
+    private mutating func sendRenewals(
+        _ forwarder: inout Forwarder, _ effects: inout [RouterEffect]
+    ) {
         let now = forwarder.now
         let bootID = forwarder.bootID
         nextRenewal = now + Interval(nanoseconds: ReadSessions.renewalInterval)

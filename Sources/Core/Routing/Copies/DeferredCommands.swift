@@ -171,7 +171,9 @@ struct DeferredCommands: ~Copyable {
     /// key has a new owner.
     ///
     /// - Returns: The command's reply destination, or nil if the ticket is unknown.
-    mutating func finish(_ result: DeferredResult, _ forwarder: inout Forwarder, _ responder: inout Responder) -> DeferredReply? {
+    mutating func finish(
+        _ result: DeferredResult, _ forwarder: inout Forwarder, _ responder: inout Responder
+    ) -> DeferredReply? {
         guard let reply = replies.removeValue(forKey: result.ticket) else { return nil }
         // Drop the reply if the connection has closed in the meantime.
         guard let queue = responder.replies.connections.find(reply.connection) else { return reply }

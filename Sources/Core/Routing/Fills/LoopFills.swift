@@ -127,7 +127,9 @@ struct LoopFills {
     }
 
     /// Releases a closing connection's fill leases and cancels its waiting read.
-    mutating func disconnect(_ connection: ConnectionNumber, _ forwarder: inout Forwarder, _ responder: inout Responder) {
+    mutating func disconnect(
+        _ connection: ConnectionNumber, _ forwarder: inout Forwarder, _ responder: inout Responder
+    ) {
         reads.remove(connection)
         let host = host
         let now = forwarder.now
@@ -234,7 +236,9 @@ struct LoopFills {
     ///
     /// This runs at the end of each event loop iteration. If `hasRoom` is false, clients are behind
     /// in reading their replies, so only one read is retried.
-    mutating func finishTurn(at now: ClockReading, hasRoom: Bool, _ forwarder: inout Forwarder, _ responder: inout Responder) {
+    mutating func finishTurn(
+        at now: ClockReading, hasRoom: Bool, _ forwarder: inout Forwarder, _ responder: inout Responder
+    ) {
         if now.instant >= nextStep {
             nextStep = now.instant + Self.stepInterval
             endings.step(in: host, at: now.instant)

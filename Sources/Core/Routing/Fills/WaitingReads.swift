@@ -108,8 +108,7 @@ struct WaitingReads: Sendable {
         }
         let text = reply.shaped(for: read)
         guard reply.fill != .lost else {
-            lose(
-                request.connection, text, isHeld: true, &responder)
+            lose(request.connection, text, isHeld: true, &responder)
             return true
         }
         remove(request.connection)

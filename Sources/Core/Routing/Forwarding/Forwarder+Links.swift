@@ -18,7 +18,9 @@ extension Forwarder {
     ///   - clock: A reading of the other node's clock.
     ///   - heardAt: The local time at which that reading arrived.
     ///   - responder: The event loop's responder.
-    public mutating func opened(_ link: Int, clock: Instant, heardAt: Instant, _ responder: inout Responder) {
+    public mutating func opened(
+        _ link: Int, clock: Instant, heardAt: Instant, _ responder: inout Responder
+    ) {
         guard let opened = links[link] else { return }
         // Requests sent over the previous connection will never be answered.
         if opened.pointee.state.open != nil { closed(link, &responder) }
@@ -58,7 +60,9 @@ extension Forwarder {
     ///
     /// Dropping is safe: a holder that misses an invalidation loses its copies when its session
     /// expires, and hot key announcements are repeated.
-    public mutating func sendMessage(_ body: CoherenceMessage.Body, to node: NodeID, _ effects: inout [RouterEffect]) {
+    public mutating func sendMessage(
+        _ body: CoherenceMessage.Body, to node: NodeID, _ effects: inout [RouterEffect]
+    ) {
         sendMessage(CoherenceMessage(sender: id, body: body).protobuf, to: node, &effects)
     }
 
@@ -66,7 +70,9 @@ extension Forwarder {
     ///
     /// A message from one near node to another, such as a query about hot keys, opens a temporary
     /// link.
-    public mutating func sendMessage(_ message: [UInt8], to node: NodeID, _ effects: inout [RouterEffect]) {
+    public mutating func sendMessage(
+        _ message: [UInt8], to node: NodeID, _ effects: inout [RouterEffect]
+    ) {
         guard let place = table?.topology.memberIndex(of: node), node != id else {
             if let link = openLink(to: node) { append(message, to: link) }
             return
@@ -84,7 +90,9 @@ extension Forwarder {
     }
 
     /// Returns the temporary link to the member with this index, and adds it if necessary.
-    private mutating func temporaryLink(at place: Int, _ effects: inout [RouterEffect]) -> UnsafeMutablePointer<Link>? {
+    private mutating func temporaryLink(
+        at place: Int, _ effects: inout [RouterEffect]
+    ) -> UnsafeMutablePointer<Link>? {
         guard let member = table?.topology.members[place] else { return nil }
         let known = links.places.firstIndex {
             $0?.pointee.member.id == member.id && $0?.pointee.member.peer == member.peer
@@ -166,7 +174,9 @@ extension Forwarder {
     // MARK: Back-pressure
 
     /// Pauses a connection until the link to a member is less busy.
-    mutating func block(_ connection: ConnectionNumber, on member: Int, _ responder: inout Responder) {
+    mutating func block(
+        _ connection: ConnectionNumber, on member: Int, _ responder: inout Responder
+    ) {
         guard let number = links.number(at: member), let link = links[number] else { return }
         link.pointee.hasBlocked = true
         links.activate(link)

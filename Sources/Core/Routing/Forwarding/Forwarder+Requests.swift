@@ -53,7 +53,9 @@ extension Forwarder {
     }
 
     /// Sends a read that may wait for a fill to the key's owner, using its reserved reply slot.
-    mutating func ask(for read: WaitingRead, of connection: ConnectionNumber, _ responder: inout Responder) {
+    mutating func ask(
+        for read: WaitingRead, of connection: ConnectionNumber, _ responder: inout Responder
+    ) {
         guard let queue = responder.replies.connections.find(connection) else { return }
         queue.pointee[echoOf: read.slot] = read.classic == nil ? parser.echo(of: read.text) : nil
         let request = PendingRequest(

@@ -97,8 +97,8 @@ struct GatheredLine: ~Copyable {
 
     /// Returns true if the keys gathered so far must be sent before another is added.
     ///
-    /// A backed-up key travels alone, because it may have to go to a backup node. So do each key of a
-    /// `gat` or `gats` and a key that follows its own write, because only single-key commands can
+    /// A backed-up key travels alone, because it may have to go to a backup node. So do each key of
+    /// a `gat` or `gats` and a key that follows its own write, because only single-key commands can
     /// wait for an invalidation at the owner. The gathered keys may also be left over from a
     /// connection that closed in the middle of a command.
     func mustSend(before member: Int, isAlone: Bool, of next: ConnectionNumber) -> Bool {

@@ -87,7 +87,8 @@ extension ClusterRouter {
     /// `afterStall` is true if the event loop found the hang-up at the end of its own stall.
     public mutating func hangUp(_ connection: RoutedConnection, afterStall: Bool = false) -> Bool {
         let isLate = afterStall || connection.hasWaitedLong(at: host.now)
-        return connection.queue.map { outages.hangUp($0, isLate: isLate, &forwarder, &responder) } ?? isLate
+        guard let queue = connection.queue else { return isLate }
+        return outages.hangUp(queue, isLate: isLate, &forwarder, &responder)
     }
 }
 
@@ -134,7 +135,9 @@ extension Forwarder {
     /// Returns true if a connection's write of a backed-up key has been on its way since `time`.
     ///
     /// A `noreply` write does not count, because its client has not been waiting for it.
-    fileprivate func hasBackedUpWrite(of connection: ConnectionNumber, since time: Instant, _ responder: borrowing Responder) -> Bool {
+    fileprivate func hasBackedUpWrite(
+        of connection: ConnectionNumber, since time: Instant, _ responder: borrowing Responder
+    ) -> Bool {
         guard faults.hasBackups else { return false }
         func isWaiting(_ request: PendingRequest) -> Bool {
             request.connection == connection && request.isBackedUp && request.failure == .error

@@ -29,7 +29,9 @@ extension Forwarder {
     }
 
     /// Handles a request that was sent and will get no reply.
-    mutating func lose(_ request: PendingRequest, on link: UnsafeMutablePointer<Link>, _ responder: inout Responder) {
+    mutating func lose(
+        _ request: PendingRequest, on link: UnsafeMutablePointer<Link>, _ responder: inout Responder
+    ) {
         guard request.line != PendingRequest.owedDelete else {
             return faults.deleteResults.append((request.slot, nil))
         }

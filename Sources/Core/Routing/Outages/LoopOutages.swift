@@ -83,7 +83,9 @@ struct LoopOutages {
         }
     }
 
-    private mutating func intercept(_ retry: ParkedCommand, _ forwarder: inout Forwarder, _ responder: inout Responder) -> Bool {
+    private mutating func intercept(
+        _ retry: ParkedCommand, _ forwarder: inout Forwarder, _ responder: inout Responder
+    ) -> Bool {
         let request = retry.request
         guard request.failure.isOfChange || request.isBackedUp, responder.isWanted(retry) else {
             return false
@@ -150,7 +152,9 @@ struct LoopOutages {
     }
 
     /// Turns the waiting writes of a closed connection into owed deletes.
-    mutating func disconnect(_ connection: ConnectionNumber, _ forwarder: inout Forwarder, _ responder: inout Responder) {
+    mutating func disconnect(
+        _ connection: ConnectionNumber, _ forwarder: inout Forwarder, _ responder: inout Responder
+    ) {
         _ = hangUp(connection, isLate: false, &forwarder, &responder)
         let retries = responder.waits.parked.take(.owner) { $0.request.connection == connection }
         // An earlier write of the connection may still wait on this node.

@@ -109,7 +109,9 @@ struct OwedDeletes {
     /// Records a delete, and sends it behind its write even if the owner is silent.
     ///
     /// A stalled owner then executes both together, and no reader sees the value for long.
-    mutating func oweAndSend(_ key: [UInt8], since: Instant, _ forwarder: inout Forwarder, _ responder: inout Responder) {
+    mutating func oweAndSend(
+        _ key: [UInt8], since: Instant, _ forwarder: inout Forwarder, _ responder: inout Responder
+    ) {
         let isNew = debts[key] == nil
         // The ledger counts an overflow; there is no client left to tell.
         guard owe(key, .any, since: since, forwarder), isNew, sent.count < Self.sentLimit,

@@ -119,7 +119,7 @@ extension Forwarder {
         }
     }
 
-    /// Returns the writes of backed-up keys whose owner has fallen silent, and which may get an error.
+    /// Returns the writes of backed-up keys whose owner is silent, and which may get an error.
     private func doubtfulWrites() -> Set<Slot> {
         var slots: Set<Slot> = []
         for number in links.active {

@@ -59,8 +59,7 @@ extension Responder {
 
     /// Fails a request; `isKnown` is true if it is known not to have been executed.
     mutating func fail(_ request: PendingRequest, isKnown: Bool) {
-        effects.append(
-            .finished(FinishedRequest(request, isKnown ? .refused : .silent, at: now)))
+        effects.append(.finished(FinishedRequest(request, isKnown ? .refused : .silent, at: now)))
         answerFailure(request, isKnown: isKnown)
     }
 

@@ -59,7 +59,9 @@ public struct RouterRestart {
         router.restart = restart
     }
 
-    private static func recallCopies(_ host: any RouterHost, _ forwarder: inout Forwarder, _ responder: inout Responder) {
+    private static func recallCopies(
+        _ host: any RouterHost, _ forwarder: inout Forwarder, _ responder: inout Responder
+    ) {
         let now = host.now
         let recalled = host.useSessions(at: now) { sessions in
             sessions.stopLending()
@@ -99,7 +101,9 @@ public struct RouterRestart {
     }
 
     /// Advances the current stage at the end of an iteration, and reports its end.
-    mutating func step(_ host: any RouterHost, _ forwarder: borrowing Forwarder, _ guests: GuestLinks, _ responder: inout Responder) {
+    mutating func step(
+        _ host: any RouterHost, _ forwarder: borrowing Forwarder, _ guests: GuestLinks, _ responder: inout Responder
+    ) {
         guard stage != .arriving || forwarder.table != nil else { return }
         let now = forwarder.now
         let began = began ?? now

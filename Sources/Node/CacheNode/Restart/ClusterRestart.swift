@@ -50,8 +50,8 @@ struct ClusterRestart {
         RestartMoment.heirAdmitted.reach()
     }
 
-    /// Returns true in the heir if the cluster discards its items or its address hides them, because
-    /// its clients noticed the restart and may have dropped writes.
+    /// Returns true in the heir if the cluster discards its items or its address hides them,
+    /// because its clients noticed the restart and may have dropped writes.
     static func areItemsDiscarded(_ shared: NodeShared) -> Bool {
         guard let cluster = shared.cluster, cluster.restart.mayDiscard,
             let topology = shared.topology

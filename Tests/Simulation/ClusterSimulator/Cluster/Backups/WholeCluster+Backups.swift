@@ -23,7 +23,7 @@ struct BackupPlanning {
     var random: SeededGenerator
     /// The time at which an item was last evicted under each key, on any node.
     var evictedAt: [Int: Int64] = [:]
-    /// True in the drill, whose nodes must load their items within the time that backed-up keys wait.
+    /// True in the drill, whose nodes must load their items while backed-up keys still wait.
     var isDrilling = false
 
     init(_ options: SimulationOptions) {
