@@ -242,7 +242,7 @@ public struct ReadSessions: Sendable {
         return found.isClosed ? found.end : max(found.end, began + Interval(nanoseconds: counted))
     }
 
-    /// Returns the link of a guest's session; nil for a member's, or one that is forgotten.
+    /// Returns the link of a guest's session; nil for a member's, or one that has been removed.
     public func link(of session: UInt64, _ id: NodeID) -> LeaseLink? {
         find(session, id).flatMap { holders[$0.place].sessions[$0.index].link }
     }

@@ -68,7 +68,7 @@ public struct CoordinatorState: Equatable, Sendable {
     /// Applies a prefix flush, leaving the routing table unchanged.
     ///
     /// - Parameters:
-    /// - prefixes: The prefixes; empty to only forget swept flushes.
+    /// - prefixes: The prefixes; empty to only prune swept flushes.
     /// - swept: All members have swept the flushes up to this log index.
     /// - index: The entry's log index, which is the flush's number.
     /// - Returns: The outcome.

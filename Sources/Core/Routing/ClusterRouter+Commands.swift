@@ -29,7 +29,8 @@ extension ClusterRouter {
             responder.replies.append(&reply, to: connection, host)
         } else if command.failure == .end, !command.isBackedUp,
             forwarder.join(
-                text, command.hash, to: member, isToHolder: command.isToHolder, of: connection, &responder)
+                text, command.hash, to: member, isToHolder: command.isToHolder, of: connection,
+                &responder)
         {
             return
         }

@@ -27,7 +27,7 @@ extension ClusterRouter {
             switch frame.kind {
             case .refused: throw .refused(String(decoding: payload, as: UTF8.self))
             case .coherence:
-                answers.append(try CoherenceMessage(payload, of: node))
+                forwarder.answers.append(try CoherenceMessage(payload, of: node))
                 forwarder.askForTable(frame.epoch, over: link, at: heardAt)
             case .table where forwarder.asGuest != nil:
                 if payload.isEmpty {
@@ -49,9 +49,12 @@ extension ClusterRouter {
                 }
             default:
                 let text = try copies.applyNote(frame, payload, over: link, forwarder)
-                if let request = try forwarder.receive(frame, text, over: link, at: heardAt, &responder) {
+                if let request = try forwarder.receive(
+                    frame, text, over: link, at: heardAt, &responder)
+                {
                     fills.handleReply(
-                        PeerReply(text), to: request, frame.identifier, from: node, &forwarder, &responder)
+                        PeerReply(text), to: request, frame.identifier, from: node, &forwarder,
+                        &responder)
                 }
             }
             used = start + frame.payloadCount
@@ -64,7 +67,7 @@ extension ClusterRouter {
     /// Replies are queued on arrival because checking them needs an up-to-date clock and serve
     /// lease, which are read at the start of each event loop iteration.
     mutating func handleAnswers() {
-        for message in answers {
+        for message in forwarder.answers {
             let sender = message.sender
             let time = now.instant
             if forwarder.asGuest != nil { handleAsGuest(message) }
@@ -82,7 +85,7 @@ extension ClusterRouter {
             default: break
             }
         }
-        answers.removeAll(keepingCapacity: true)
+        forwarder.answers.removeAll(keepingCapacity: true)
     }
 
     // MARK: Messages on incoming links
@@ -166,7 +169,7 @@ extension ClusterRouter {
 
     /// Appends a frame that refuses another node's request.
     ///
-    /// The request's `text` is returned only with backups, because no other keys wait so long.
+    /// The request's `text` is returned only with backups, as only backed-up keys wait that long.
     public func refuse(
         _ identifier: UInt64, _ reason: ServeGate.Refusal,
         text: UnsafeRawBufferPointer = UnsafeRawBufferPointer(start: nil, count: 0),
@@ -204,7 +207,7 @@ extension ClusterRouter {
             identifier, deadline: deadline, isUnordered: isUnordered, isOverdue: isOverdue,
             epoch: forwarder.epoch, at: now.instant,
             note: deferred.takeReplyNote(identifier, deadline: deadline), into: &reply)
-        // Under any precaution a command looks at `servedRepeat`, so it must not be an earlier one.
+        // `executeWithPrecautions` reads `servedRepeat`, so it is reset for each request.
         if !precautions.isEmpty {
             backups.servedRepeat = backups.notedRepeat.take().flatMap {
                 $0.frame.identifier == identifier && $0.frame.deadline == deadline ? $0.write : nil
@@ -339,5 +342,7 @@ extension ClusterRouter {
     // MARK: Backpressure
 
     /// Resumes the connections blocked on a link that has room again or has become unusable.
-    public mutating func resumeBlocked(on link: Int) { forwarder.resumeBlocked(on: link, &responder) }
+    public mutating func resumeBlocked(on link: Int) {
+        forwarder.resumeBlocked(on: link, &responder)
+    }
 }

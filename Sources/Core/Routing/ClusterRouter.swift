@@ -37,6 +37,7 @@ public struct ClusterRouter: ~Copyable {
     /// The reply queues, the waits and the effects.
     @usableFromInline var responder = Responder()
     var line = GatheredLine()
+    @usableFromInline var routed = RoutedCommands()
     var copies: CopyKeeper
     @usableFromInline var loopCopies: LoopCopies
     var deferred: DeferredCommands
@@ -60,14 +61,12 @@ public struct ClusterRouter: ~Copyable {
     @usableFromInline var now = ClockReading(instant: Instant(nanoseconds: 0), unixSeconds: 0)
     /// The request that is currently being executed on behalf of another node, if any.
     public internal(set) var served: ServedRequest?
-    /// Other nodes' replies about copies and fills, queued until the loop has read the clock.
-    var answers: [CoherenceMessage] = []
     /// True while keys of a command line are batched and not yet sent to other nodes.
     ///
     /// This and ``precautions`` are stored properties because event loops check them for every
     /// command.
     public internal(set) var isGathering = false
-    /// The reasons for which a command may need more than to run on its shard.
+    /// The reasons for which a command may need extra checks before it runs.
     @usableFromInline var precautions: Precautions = []
     /// True while a command from this event loop waits for its key's copies to be invalidated.
     public var hasDeferred: Bool { !deferred.replies.isEmpty }
@@ -158,7 +157,7 @@ public struct ClusterRouter: ~Copyable {
     /// Sets the current time and rereads the serve lease.
     public mutating func readLease(at now: ClockReading) {
         self.now = now
-        forwarder.routed.removeAll()
+        routed.removeAll()
         forwarder.begin(at: now.instant)
         responder.begin(at: now.instant)
         guard let gate, case let lease = host.lease else { return }
@@ -178,7 +177,7 @@ public struct ClusterRouter: ~Copyable {
     /// Begins an event loop iteration; call this after the iteration's last `recv`.
     public mutating func beginTurn(at now: ClockReading) {
         readLease(at: now)
-        if !answers.isEmpty { handleAnswers() }
+        if !forwarder.answers.isEmpty { handleAnswers() }
         if !barrier.released.isEmpty { barrier.released = [] }
         if now.instant >= responder.waits.nextEnd { endOverdueWaits() }
         responder.readWindow.beginTurn(
@@ -204,7 +203,8 @@ public struct ClusterRouter: ~Copyable {
         if responder.waits.parked.reasons[.owner] { outages.resend(&forwarder, &responder) }
         if outages.isBusy(responder) { outages.step(&forwarder, &responder) }
         if forwarder.faults.hasSlowReplies { forwarder.continueSlowReplies(&responder) }
-        responder.readWindow.finishTurn(forwarder.links, responder.replies.connections, at: now.instant)
+        responder.readWindow.finishTurn(
+            forwarder.links, responder.replies.connections, at: now.instant)
         if handOffs.isActive {
             for departure in handOffs.departures {
                 if let link = forwarder.openLink(to: departure.target) {
@@ -307,7 +307,7 @@ public struct ClusterRouter: ~Copyable {
         let bound = ownBound
         host.forEach(of: host.loop, among: host.loops) { shard in
             // Copies are checked against the address's bound only when they arrive.
-            if shard.epoch < bound { shard.removeCopies() }
+            if shard.epoch < bound { shard.stopServingCopies() }
             if shard.store.minVersion < lowest { shard.store.minVersion = lowest }
             if shard.epoch < epoch { shard.adopt(epoch: epoch, counter: counter) }
             shard.fills.noteEpoch(epoch, at: now)

@@ -96,6 +96,9 @@ extension ClusterRouter {
 extension Forwarder {
     /// Checks that pending requests match the reply slots that wait for them.
     func checkInvariants(_ responder: borrowing Responder) throws(BrokenInvariant) {
+        guard now == responder.now else {
+            throw BrokenInvariant(description: "the forwarder and the responder differ in time")
+        }
         if let broken = links.brokenInvariant(faults) {
             throw BrokenInvariant(description: broken)
         }
@@ -146,7 +149,9 @@ extension Forwarder {
             let number = queue.pointee.number
             for reason in WaitReason.allCases
             where queue.pointee.pauses[reason] && !queue.pointee.willEnd(reason) {
-                let pause = responder.waits.paused.first { $0.connection == number && $0.reason == reason }
+                let pause = responder.waits.paused.first {
+                    $0.connection == number && $0.reason == reason
+                }
                 let willEnd = pause.map {
                     $0.end == .distantFuture
                         ? links[Int($0.subject)]?.pointee.hasBlocked == true
@@ -170,7 +175,9 @@ extension Forwarder {
                 throw BrokenInvariant(
                     description: "request \(request.slot) would be resent after \(before)")
             }
-            guard let queue = responder.replies.connections.find(request.connection) else { continue }
+            guard let queue = responder.replies.connections.find(request.connection) else {
+                continue
+            }
             if !queue.pointee.pauses[.order] {
                 throw BrokenInvariant(
                     description: "commands after request \(request.slot) can overtake it")

@@ -22,7 +22,9 @@ import Testing
     /// Returns the discardings so far, as `name closes` or `name opens`.
     private func moments(_ cluster: TestNodes) -> [String] {
         cluster["a"].events.compactMap { event in
-            guard case .tableChanged(_, .discardItems(let address, _, _)) = event else { return nil }
+            guard case .tableChanged(_, .discardItems(let address, _, _)) = event else {
+                return nil
+            }
             return "\(address.member.name) \(address.isOpen ? "opens" : "closes")"
         }
     }

@@ -21,8 +21,8 @@ import Testing
 
     init() throws {
         plain = try Topology(founding: Self.members, ring: RingSettings())
-        let backedUp = try #require(try plain.backingUp(adding: [Array("s:".utf8)], removing: []))
-        let first = try backedUp.reviewingBackups(after: plain)
+        let listed = try #require(try plain.backingUp(adding: [Array("s:".utf8)], removing: []))
+        let first = try listed.reviewingBackups(after: plain)
         let roles = try first.assigningBackupRoles(avoiding: []) { _ in 0 }
         backedUp = try #require(roles).reviewingBackups(after: first)
         let table = try RoutingTable(backedUp, for: Self.members[0].id)
@@ -114,13 +114,13 @@ import Testing
     @Test func aChangeIsAwaitedUntilItsMessageIsConfirmed() throws {
         try begin()
         set(keys[0])
-        set("unchosen")
+        set("unlisted")
         let change = try #require(source.awaitedChange(of: hash(keys[0])))
-        #expect(source.awaitedChange(of: hash("unchosen")) == nil)
+        #expect(source.awaitedChange(of: hash("unlisted")) == nil)
         let answer = store(try #require(compose()))
         #expect(outcome(through: change) == .unconfirmed && kept(keys[0]) == "x")
         #expect(hear(answer) && outcome(through: change) == .confirmed)
-        #expect(source.awaitedChange(of: hash(keys[0])) == nil && kept("unchosen") == nil)
+        #expect(source.awaitedChange(of: hash(keys[0])) == nil && kept("unlisted") == nil)
     }
 
     @Test func aKeyIsSentOnceWithItsLatestState() throws {

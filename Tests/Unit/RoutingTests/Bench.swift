@@ -160,7 +160,9 @@ final class Bench {
 
     func connect(isPeer: Bool = false, takesPartialReplies: Bool = false) -> ConnectionNumber {
         clients += 1
-        guard takesPartialReplies else { return router.responder.replies.connect(clients, isPeer: isPeer) }
+        guard takesPartialReplies else {
+            return router.responder.replies.connect(clients, isPeer: isPeer)
+        }
         var connection = RoutedConnection(clients, takesPartialReplies: true)
         return router.queue(of: &connection)
     }
@@ -183,7 +185,9 @@ final class Bench {
         let place = place(member)
         defer { settle() }
         return Array("get \(key)\r\n".utf8).withUnsafeBytes { bytes in
-            useForwarder { $0.join(bytes, hash(key), to: place, isToHolder: false, of: connection, &$1) }
+            useForwarder {
+                $0.join(bytes, hash(key), to: place, isToHolder: false, of: connection, &$1)
+            }
         }
     }
 

@@ -202,7 +202,9 @@ import Testing
             let text = Array("get a\r\n".utf8)
             let read = PeerCommand(.get, KeyHash(value: 1), .end)
             text.withUnsafeBytes { bytes in
-                bench.useForwarder { $0.submit(read, bytes, to: 1, of: others[others.count - 1], &$1) }
+                bench.useForwarder {
+                    $0.submit(read, bytes, to: 1, of: others[others.count - 1], &$1)
+                }
             }
         }
         #expect(others.count == OpenLink.inFlightLimit)

@@ -12,7 +12,9 @@ import Testing
     init() throws {
         bench = try Bench()
         client = bench.connect()
-        for _ in 0..<8 { _ = bench.router.responder.replies.connections.find(client)?.pointee.expect() }
+        for _ in 0..<8 {
+            _ = bench.router.responder.replies.connections.find(client)?.pointee.expect()
+        }
     }
 
     private func command(
@@ -28,7 +30,9 @@ import Testing
     private func park(_ command: ParkedCommand) -> Bool { bench.router.responder.park(command) }
 
     private func due(after milliseconds: Int64 = 0) -> [Int] {
-        bench.router.forwarder.begin(at: bench.now.advanced(by: .milliseconds(milliseconds)))
+        let later = bench.now.advanced(by: .milliseconds(milliseconds))
+        bench.router.forwarder.begin(at: later)
+        bench.router.responder.begin(at: later)
         return bench.useForwarder { $0.takeDueRetries(&$1) }.map(\.request.slot)
     }
 

@@ -23,10 +23,10 @@ public struct FlushMemory: Equatable, Sendable {
     /// An upper bound on the numbers of all flushes so far, including forgotten ones.
     var newest: UInt64 { max(latest, forgotten) }
 
-    /// Adds a flush of some prefixes, and forgets flushes that are no longer needed.
+    /// Adds a flush of some prefixes, and prunes flushes that are no longer needed.
     ///
     /// - Parameters:
-    /// - prefixes: The prefixes; empty to only forget.
+    /// - prefixes: The prefixes; empty to only prune.
     /// - number: The flush's log index.
     /// - swept: All members have swept the flushes up to this number.
     /// - topology: The current table.

@@ -102,7 +102,8 @@ extension ControlPlaneInstance {
         // serve clients until it is demoted.
         guard let unfit, unfit != id else { return nil }
         let isUseless =
-            hasDeparted(unfit) || hasLostEntries(unfit) || leaderState.entry(unfit)?.mayVote == false
+            hasDeparted(unfit) || hasLostEntries(unfit)
+            || leaderState.entry(unfit)?.mayVote == false
         guard isUseless else { return nil }
         return safeRemoval(to: unfit, .demote(unfit), present, at: now)
     }
@@ -283,7 +284,6 @@ extension ControlPlaneInstance {
         let patience: Duration = .milliseconds(settings.voterReplacementMilliseconds)
         return present.voters.first { voter in
             if voter == id { return !hasDisk || topology.memberIndex(of: id) == nil }
-            // `hasLostEntries` means that the voter has lost entries that it acknowledged.
             if hasDeparted(voter) || hasLostEntries(voter) { return true }
             if leaderState.absentVoters.contains(where: {
                 $0.id == voter && now >= $0.since.advanced(by: patience)

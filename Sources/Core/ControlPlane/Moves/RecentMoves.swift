@@ -25,7 +25,7 @@ struct RecentMoves: Sendable {
 
     private var entries: [Entry] = []
 
-    /// Records a load-driven hand-off that starts in `epoch`, or forgets an aborted one.
+    /// Records a load-driven hand-off that starts in `epoch`, or removes an aborted one.
     mutating func note(_ command: Command, epoch: UInt64, at now: Instant) {
         switch command {
         case .beginHandOff(let arcs, let giver, _, let reason) where reason.isForLoad:

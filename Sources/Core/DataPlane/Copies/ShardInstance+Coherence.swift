@@ -285,13 +285,13 @@ extension ShardInstance {
     }
 
     /// Stops serving and fetching copies of the keys in some arcs, but leaves them in storage.
-    mutating func removeCopies(in arcs: ArcSet) {
+    mutating func stopServingCopies(in arcs: ArcSet) {
         remoteCopies.removeAll { key, hash in arcs.contains(key, hash) }
         store.endSnapshots()
     }
 
     /// Stops serving and fetching all copies, but leaves them in storage.
-    public mutating func removeCopies() {
+    public mutating func stopServingCopies() {
         remoteCopies.removeAll { _, _ in true }
         store.endSnapshots()
     }

@@ -126,7 +126,7 @@ extension ShardInstance {
         guard sink?.id != id, id > lastReceived else { return }
         // Cancel pending purges of the incoming arcs, which would remove the received items.
         cleanings.removeAll { $0.arcs.overlaps(arcs) }
-        removeCopies(in: arcs)
+        stopServingCopies(in: arcs)
         versions.times.removeAll()
         sink = HandOffSink(id, arcs, minVersion: minVersion)
     }
@@ -183,7 +183,7 @@ extension ShardInstance {
         sink = nil
         lastReceived = id
         // Cancel fetches sent while another node owned the arcs, so that no late copy is stored.
-        removeCopies(in: ended.arcs)
+        stopServingCopies(in: ended.arcs)
         if !isDelivered { clean(ended.arcs) }
     }
 

@@ -42,7 +42,9 @@ public struct BackupList: Hashable, Sendable {
         }
     }
 
-    /// Returns the epoch before which a node's address hides a key's values; nil without a backup.
+    /// Returns the epoch before which a node's address hides a key's values.
+    ///
+    /// Returns nil if no prefix covers the key.
     public func addressBound(of key: RawSpan, at node: NodeID) -> UInt64? {
         key.withUnsafeBytes { key in
             for entry in entries where key.starts(with: entry.prefix) {

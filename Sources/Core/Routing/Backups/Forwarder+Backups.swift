@@ -11,7 +11,8 @@ import Primitives
 extension PendingRequest {
     /// True if the request waits for an owner, and gets neither a soft answer nor an owed delete.
     func waitsForOwner(_ faults: borrowing FaultState) -> Bool {
-        isBackedUp && !(faults.answersSoftly && !isRepeat && (verb == .delete || verb == .metaDelete))
+        isBackedUp
+            && !(faults.answersSoftly && !isRepeat && (verb == .delete || verb == .metaDelete))
     }
 }
 
@@ -55,7 +56,8 @@ extension Forwarder {
     ///
     /// It must fail if its client has written the key since, because it could see that write.
     mutating func repeatRead(
-        _ read: PendingRequest, _ text: [UInt8], epoch: UInt64 = 0, failedOn link: Int?, _ responder: inout Responder
+        _ read: PendingRequest, _ text: [UInt8], epoch: UInt64 = 0, failedOn link: Int?,
+        _ responder: inout Responder
     ) -> Bool {
         assert(!read.failure.isOfChange, "a write that may have run is repeated")
         return responder.replies.connections.find(read.connection)?.pointee.keys.isWritten(
@@ -69,7 +71,8 @@ extension Forwarder {
     /// So an owner that is responding gets 400 ms to serve.
     @inline(never)
     mutating func repeatMiss(
-        _ read: PendingRequest, _ frame: PeerFrame, _ payload: UnsafeRawBufferPointer, _ link: Int, _ responder: inout Responder
+        _ read: PendingRequest, _ frame: PeerFrame, _ payload: UnsafeRawBufferPointer, _ link: Int,
+        _ responder: inout Responder
     ) -> Bool {
         guard frame.kind == .reply,
             payload.isEmpty || payload.starts(with: "EN".utf8),
@@ -85,7 +88,8 @@ extension Forwarder {
 
     /// Handles a request on a backed-up key that was sent and will get no reply.
     mutating func lose(
-        backedUp request: PendingRequest, on link: UnsafeMutablePointer<Link>, _ responder: inout Responder
+        backedUp request: PendingRequest, on link: UnsafeMutablePointer<Link>,
+        _ responder: inout Responder
     ) {
         guard request.line >= 0 else { return responder.fail(request, isKnown: false) }
         let (text, sending) = link.pointee.lines.take(request.line)

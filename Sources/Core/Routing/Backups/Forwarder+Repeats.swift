@@ -71,7 +71,8 @@ extension Forwarder {
 
     /// Parks a write that may have been executed, or returns false if it must fail.
     mutating func repeatWrite(
-        _ request: PendingRequest, _ text: [UInt8], _ sending: SentLines.Sending, failedOn link: Int, _ responder: inout Responder
+        _ request: PendingRequest, _ text: [UInt8], _ sending: SentLines.Sending,
+        failedOn link: Int, _ responder: inout Responder
     ) -> Bool {
         guard let (write, end) = sending.attempt,
             responder.replies.connections.find(request.connection)?.pointee.keys.isWrittenAgain(

@@ -43,7 +43,7 @@ extension ClusterRouter {
         region: (any MirroredRegion)? = nil, fillMilliseconds: UInt32? = nil,
         reply: inout ReplyBuffer
     ) -> Dispatch {
-        forwarder.routed.removeAll()
+        routed.removeAll()
         if case .copy(let held) = route, mayReadCopy(command.hash, of: connection.queue) {
             if let leases, case let now = now,
                 shards.use(
@@ -88,7 +88,8 @@ extension ClusterRouter {
             let read = NearRead(
                 command: command, region: region, member: member, isToHolder: isToHolder,
                 waitsAfterMiss: fillMilliseconds != nil)
-            let result = copies.answer(read, of: connection.queue, forwarder, responder, into: &reply)
+            let result = copies.answer(
+                read, of: connection.queue, forwarder, responder, into: &reply)
             if let result { return .answered(result, isFromRegion: true) }
         }
         let queue = queue(of: &connection)
@@ -130,7 +131,8 @@ extension ClusterRouter {
         switch command.form {
         case .retrieval(let verb, let exptime, _):
             gather(
-                key, hash, verb, exptime: exptime, isBackedUp: isBackedUp, for: member, of: connection,
+                key, hash, verb, exptime: exptime, isBackedUp: isBackedUp, for: member,
+                of: connection,
                 behind: &reply)
         case .text(let received), .plainMetaGet(let received):
             let input = received.input

@@ -169,7 +169,8 @@ extension ClusterRouter {
         if values.isForced {
             shard.store.demote(command.key.bytes, hash: command.hash, at: now.instant)
         }
-        guard isBackedUp(command.key) || shard.backups.source.covers(command.key.bytes, command.hash)
+        guard
+            isBackedUp(command.key) || shard.backups.source.covers(command.key.bytes, command.hash)
         else {
             return nil
         }

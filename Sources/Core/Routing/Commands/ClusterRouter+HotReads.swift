@@ -27,7 +27,9 @@ extension ClusterRouter {
         _ command: KeyedCommand, notBefore: Version, of connection: RoutedConnection,
         reply: inout ReplyBuffer
     ) -> CommandResult? {
-        if precautions.contains(.deferredCommands), isBehindDeferred(command.hash, connection) { return nil }
+        if precautions.contains(.deferredCommands), isBehindDeferred(command.hash, connection) {
+            return nil
+        }
         let moment = Moment(
             now, notBefore: notBefore, writtenSince: ordinaryBound(of: connection, command.key))
         return readHot(command, from: .own, at: moment, &reply)
@@ -50,7 +52,7 @@ extension ClusterRouter {
         guard mayReadCopy(command.hash, of: connection.queue),
             let result = readHot(command, from: source, at: Moment(now, notBefore: .lowest), &reply)
         else { return nil }
-        forwarder.routed.removeAll()
+        routed.removeAll()
         if source != .held { copies.countNearHit() }
         return result
     }

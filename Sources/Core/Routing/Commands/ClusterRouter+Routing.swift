@@ -63,8 +63,8 @@ extension ClusterRouter {
             let owner = Int(held.owner)
             let heldBytes = responder.replies.connections.heldBytes
             let mayMiss =
-                isCalm(owner) && responder.readWindow.isFree(beside: forwarder.routed.copyReads, heldBytes)
-            forwarder.routed.copyReads &+= 1
+                isCalm(owner) && responder.readWindow.isFree(beside: routed.copyReads, heldBytes)
+            routed.copyReads &+= 1
             return mayMiss || hasCopy(key, hash, of: connection.queue)
                 || admit(to: owner, isRead: true, &connection) ? route : nil
         }
@@ -106,7 +106,7 @@ extension ClusterRouter {
         guard let gate else { return .refused(place.refusal) }
         if place.isElsewhere, command.pointee.isAnsweredByCopy,
             let held = copies.heldKey(key, hash, place, gate),
-            forwarder.routed.isCalm(Int(held.owner)) || !forwarder.links.isHeld(at: Int(held.owner))
+            routed.isCalm(Int(held.owner)) || !forwarder.links.isHeld(at: Int(held.owner))
         {
             return .copy(held)
         }
@@ -159,9 +159,9 @@ extension ClusterRouter {
     /// Returns true unless the link to a member is so backlogged that new requests must wait.
     @inline(__always)
     private mutating func isCalm(_ member: Int) -> Bool {
-        if forwarder.routed.isCalm(member) { return true }
+        if routed.isCalm(member) { return true }
         if forwarder.links.isBusy(at: member) { return false }
-        if member < 64 { forwarder.routed.calmMembers |= 1 &<< UInt64(member) }
+        if member < 64 { routed.calmMembers |= 1 &<< UInt64(member) }
         return true
     }
 

@@ -1,6 +1,6 @@
 // The reasons for which an event loop leaves the shortest path of a command.
 
-/// The conditions under which a command needs more than to run on its shard.
+/// The conditions under which a command needs extra checks before it runs.
 ///
 /// The set is usually empty, so a hit pays one comparison for all of them. A member may outlast its
 /// condition until the next ``ClusterRouter/reviewPrecautions()``.

@@ -204,7 +204,8 @@ struct DeferredCommands: ~Copyable {
 
     private func answerClient(
         _ reply: DeferredReply, _ result: DeferredResult,
-        _ queue: UnsafeMutablePointer<ReplyQueue>, _ forwarder: inout Forwarder, _ responder: inout Responder
+        _ queue: UnsafeMutablePointer<ReplyQueue>, _ forwarder: inout Forwarder,
+        _ responder: inout Responder
     ) {
         queue.pointee[echoOf: reply.slot] = reply.command.echo
         let request = PendingRequest(

@@ -281,7 +281,8 @@ struct NearKeeper {
         programReads = reads
         if !releases.isEmpty { RegionHeader.settle() }
         for (member, release) in releases where directory(at: member, forwarder.links) != nil {
-            forwarder.sendMessage(.release(release), to: table.topology.members[member].id, &effects)
+            forwarder.sendMessage(
+                .release(release), to: table.topology.members[member].id, &effects)
         }
     }
 }

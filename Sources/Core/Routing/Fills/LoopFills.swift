@@ -142,7 +142,9 @@ struct LoopFills {
         }
         for win in wins.removeValue(forKey: connection) ?? [] {
             if let owner = win.owner {
-                forwarder.sendMessage(.fillGivenUp(win.hash, request: owner.request), to: owner.id, &responder.effects)
+                forwarder.sendMessage(
+                    .fillGivenUp(win.hash, request: owner.request), to: owner.id, &responder.effects
+                )
             } else {
                 release(win.hash, of: connection, request: nil, at: now)
             }
@@ -156,7 +158,8 @@ struct LoopFills {
     /// Returns the size of the reply if the read was executed locally, otherwise 0.
     @discardableResult
     mutating func ask(
-        _ connection: ConnectionNumber, at now: ClockReading, _ forwarder: inout Forwarder, _ responder: inout Responder
+        _ connection: ConnectionNumber, at now: ClockReading, _ forwarder: inout Forwarder,
+        _ responder: inout Responder
     ) -> Int {
         guard let read = reads.read(of: connection) else { return 0 }
         guard host.leaseCells != nil else { return askHere(read, connection, at: now, &responder) }
@@ -217,7 +220,8 @@ struct LoopFills {
         _ forwarder: inout Forwarder, _ responder: inout Responder
     ) {
         if reply.fill == .won, responder.replies.client(of: request.connection) == nil {
-            forwarder.sendMessage(.fillGivenUp(request.hash, request: identifier), to: owner, &responder.effects)
+            forwarder.sendMessage(
+                .fillGivenUp(request.hash, request: identifier), to: owner, &responder.effects)
         } else if reply.fill == .won {
             let win = Win(hash: request.hash, since: forwarder.now, owner: (owner, identifier))
             note(win, of: request.connection)
@@ -226,7 +230,8 @@ struct LoopFills {
             let key = forwarder.asGuest == nil ? nil : reads.key(of: request.connection)
             if forwarder.asGuest != nil && key == nil { return }
             forwarder.sendMessage(
-                key.map { .fillOfKeyAwaited($0) } ?? .fillAwaited(request.hash), to: owner, &responder.effects)
+                key.map { .fillOfKeyAwaited($0) } ?? .fillAwaited(request.hash), to: owner,
+                &responder.effects)
         }
     }
 
@@ -237,7 +242,8 @@ struct LoopFills {
     /// This runs at the end of each event loop iteration. If `hasRoom` is false, clients are behind
     /// in reading their replies, so only one read is retried.
     mutating func finishTurn(
-        at now: ClockReading, hasRoom: Bool, _ forwarder: inout Forwarder, _ responder: inout Responder
+        at now: ClockReading, hasRoom: Bool, _ forwarder: inout Forwarder,
+        _ responder: inout Responder
     ) {
         if now.instant >= nextStep {
             nextStep = now.instant + Self.stepInterval

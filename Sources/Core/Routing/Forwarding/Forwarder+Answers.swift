@@ -52,7 +52,8 @@ extension Forwarder {
             responder.complete(request, with: payload)
             return nil
         }
-        responder.replies.connections.find(request.connection)?.pointee.setReserved(request.slot, true)
+        responder.replies.connections.find(request.connection)?.pointee.setReserved(
+            request.slot, true)
         return request
     }
 

@@ -136,7 +136,9 @@ extension Forwarder {
         guard let looked = links[link] else { return }
         if looked.pointee.hold != nil { reviewHold(of: link, &responder) }
         if let open = looked.pointee.state.open {
-            if open.pointee.inFlight > 0 { loseExpired(on: link, looked, open, isReceiving, &responder) }
+            if open.pointee.inFlight > 0 {
+                loseExpired(on: link, looked, open, isReceiving, &responder)
+            }
             if faults.isWatchful || open.pointee.watch.isSilent {
                 if looked.pointee.watch(open, &faults, at: now) {
                     for read in open.pointee.takeReads() { lose(read, on: looked, &responder) }

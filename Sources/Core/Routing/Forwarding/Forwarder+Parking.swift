@@ -21,14 +21,18 @@ extension Forwarder {
     mutating func expireParked(_ responder: inout Responder) {
         let now = now
         for reason in WaitReason.allCases where reason != .delete {
-            for late in responder.waits.parked.take(reason, where: { $0.end <= now }) { expire(late, &responder) }
+            for late in responder.waits.parked.take(reason, where: { $0.end <= now }) {
+                expire(late, &responder)
+            }
         }
     }
 
     /// Fails a command that has waited too long, unless it waited for a link and may find an owner.
     private mutating func expire(_ command: ParkedCommand, _ responder: inout Responder) {
         guard let link = command.link else { return responder.fail(command.request, isKnown: true) }
-        command.text.withUnsafeBytes { _ = holdOrFail(command.request, $0, failedOn: link, &responder) }
+        command.text.withUnsafeBytes {
+            _ = holdOrFail(command.request, $0, failedOn: link, &responder)
+        }
     }
 
     /// Returns true if sending a parked request could overtake a command on the same key.

@@ -76,7 +76,8 @@ extension Forwarder {
         _ text: UnsafeRawBufferPointer, _ hash: KeyHash, to member: Int, isToHolder: Bool,
         of connection: ConnectionNumber, _ responder: inout Responder
     ) -> Bool {
-        guard let queue = responder.replies.connections.find(connection), !queue.pointee.keys.isOrdered(hash),
+        guard let queue = responder.replies.connections.find(connection),
+            !queue.pointee.keys.isOrdered(hash),
             let link = links.number(at: member).flatMap({ links[$0] }),
             let open = link.pointee.state.open, case let output = link.pointee.output,
             open.pointee.join(
@@ -106,7 +107,8 @@ extension Forwarder {
     /// Pauses the connection if a later command could overtake this request or its reply queue is
     /// full.
     private func pauseIfNeeded(
-        _ queue: UnsafeMutablePointer<ReplyQueue>, after request: borrowing PendingRequest, _ responder: inout Responder
+        _ queue: UnsafeMutablePointer<ReplyQueue>, after request: borrowing PendingRequest,
+        _ responder: inout Responder
     ) {
         // Pause the connection until the holder replies. Later commands go to the owner, so they
         // could otherwise return an older value than this read, or write before this read runs.
@@ -121,7 +123,8 @@ extension Forwarder {
     /// If neither is possible and the request cannot wait for an owner, this fails the request and
     /// returns false.
     mutating func offer(
-        _ request: PendingRequest, _ text: UnsafeRawBufferPointer, to number: Int, _ responder: inout Responder
+        _ request: PendingRequest, _ text: UnsafeRawBufferPointer, to number: Int,
+        _ responder: inout Responder
     ) -> Bool {
         if let link = links[number] {
             if link.pointee.takesRequests,
@@ -138,7 +141,8 @@ extension Forwarder {
     /// Parks a request if its link is held or opening for the first time, or else returns false.
     @inline(never)
     private mutating func park(
-        _ request: PendingRequest, _ text: UnsafeRawBufferPointer, on number: Int, _ responder: inout Responder
+        _ request: PendingRequest, _ text: UnsafeRawBufferPointer, on number: Int,
+        _ responder: inout Responder
     ) -> Bool {
         guard let link = links[number], case let isHeld = link.pointee.hold != nil,
             isHeld || link.pointee.state.isOpening && !link.pointee.isSuspect
@@ -172,7 +176,8 @@ extension Forwarder {
         }
         links.activate(link)
         let isLarge = text.count >= SendBuffer.largeBytes
-        appendFrame(request, text, isLarge: isLarge, by: latest, over: open, &link.pointee.output.bytes)
+        appendFrame(
+            request, text, isLarge: isLarge, by: latest, over: open, &link.pointee.output.bytes)
         if isLarge { link.pointee.output.append(large: text) }
     }
 

@@ -21,7 +21,9 @@ extension Forwarder {
         isWhole: Bool = true, notBefore: Instant = .distantPast, _ responder: inout Responder
     ) -> Bool {
         // Refuse the retry if there is no routing table, because it would never be sent.
-        guard table != nil, responder.replies.client(of: request.connection) != nil else { return false }
+        guard table != nil, responder.replies.client(of: request.connection) != nil else {
+            return false
+        }
         var request = request
         if request.attempts < .max { request.attempts += 1 }
         request.isUnordered = false
@@ -40,7 +42,9 @@ extension Forwarder {
             guard link == nil else { return false }
             retry.end = request.lastSending
         }
-        if !responder.waits.parked.hasRoom(for: retry) && retry.answer?.early != nil { retry.giveUp(at: now) }
+        if !responder.waits.parked.hasRoom(for: retry) && retry.answer?.early != nil {
+            retry.giveUp(at: now)
+        }
         return now < retry.end && responder.park(retry)
     }
 
@@ -59,7 +63,8 @@ extension Forwarder {
         let backup = request.isToBackup ? backup(ofKeyIn: retry.text) : nil
         if request.isToBackup && backup == nil { request.fallback = .none }
         guard responder.isWanted(retry), let key = parser.key(of: retry.text),
-            let link = backup.map({ findLink(to: $0.node, &responder.effects) }) ?? findLink(toOwnerOf: key.span.bytes, &responder.effects)
+            let link = backup.map({ findLink(to: $0.node, &responder.effects) })
+                ?? findLink(toOwnerOf: key.span.bytes, &responder.effects)
         else { return responder.fail(retry.request, isKnown: true) }
         if now >= request.lastSending { request.postponeDeadline(from: now) }
         retry.text.withUnsafeBytes { _ = offer(request, $0, to: link, &responder) }

@@ -15,9 +15,10 @@
 // 3. A reply is matched to its request by number, and numbers are never reused.
 // 4. A write and the later commands on the same key are executed in order.
 // 5. Every awaited reply eventually arrives or fails, and every paused connection resumes.
+internal import Coherence
 internal import MemcacheProtocol
 internal import Placement
-public import Primitives
+internal import Primitives
 
 /// One event loop's requests to other nodes, and the links that carry them.
 public struct Forwarder: ~Copyable {
@@ -29,8 +30,8 @@ public struct Forwarder: ~Copyable {
     private(set) var table: RoutingTable?
     /// The epoch of the routing table, or 0 if there is none.
     public private(set) var epoch: UInt64 = 0
-    /// The notes about the commands that were routed and not yet dispatched.
-    @usableFromInline var routed = RoutedCommands()
+    /// Other nodes' replies about copies and fills, queued until the loop has read the clock.
+    var answers: [CoherenceMessage] = []
     /// The state that decides whether a write without an owner waits or fails.
     var faults = FaultState()
     /// The writes of backed-up keys that are being repeated.

@@ -130,7 +130,8 @@ struct GatheredLine: ~Copyable {
 
     /// Sends each owner its keys; `reply` holds the local hits and any earlier replies.
     mutating func send(
-        behind reply: inout ReplyBuffer, _ forwarder: inout Forwarder, _ responder: inout Responder, _ host: any RouterHost
+        behind reply: inout ReplyBuffer, _ forwarder: inout Forwarder, _ responder: inout Responder,
+        _ host: any RouterHost
     ) {
         defer {
             connection = nil

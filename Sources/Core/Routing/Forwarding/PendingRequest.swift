@@ -143,7 +143,9 @@ struct PendingRequest: Sendable {
 
     /// Returns true if the two requests may share a key; false positives are possible.
     func mayShareKey(with other: PendingRequest) -> Bool {
-        if isBackedUp || other.isBackedUp { return isBackedUp == other.isBackedUp && hash == other.hash }
+        if isBackedUp || other.isBackedUp {
+            return isBackedUp == other.isBackedUp && hash == other.hash
+        }
         if max(readCount, keyCount, other.readCount, other.keyCount) == 1 {
             return hash == other.hash
         }

@@ -260,7 +260,9 @@ extension ClusterRouter {
     @inline(__always)
     mutating func admitsRead(of connection: ConnectionNumber) -> Bool {
         guard let queue = responder.replies.connections.find(connection) else { return true }
-        if responder.readWindow.admit(queue, heldBytes: responder.replies.connections.heldBytes) { return true }
+        if responder.readWindow.admit(queue, heldBytes: responder.replies.connections.heldBytes) {
+            return true
+        }
         responder.pause(queue, for: .window)
         return false
     }

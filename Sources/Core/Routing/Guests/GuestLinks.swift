@@ -53,7 +53,9 @@ struct GuestLinks {
     /// Tells the guests that this node has a new table.
     mutating func announceTable(epoch: UInt64, _ responder: inout Responder) {
         encodedTable = nil
-        for link in leaseLinks { responder.send(PeerFrame(.table, epoch: epoch), [], toGuest: link) }
+        for link in leaseLinks {
+            responder.send(PeerFrame(.table, epoch: epoch), [], toGuest: link)
+        }
     }
 
     /// Replaces this node's hot keys, and tells the guests if they have changed.
@@ -85,7 +87,9 @@ extension ClusterRouter {
     /// Makes an incoming link a guest's, after its welcome has been sent.
     public mutating func admit(_ guest: NodeID, _ pass: GuestPass, over link: ConnectionNumber) {
         guests.links[link] = GuestLinks.Link(guest: guest, pass: pass)
-        if pass.isLeaseLink { guests.announceHotKeys(over: link, of: forwarder.id, epoch: epoch, &responder) }
+        if pass.isLeaseLink {
+            guests.announceHotKeys(over: link, of: forwarder.id, epoch: epoch, &responder)
+        }
     }
 
     /// Returns true if the rest of a guest's request must be skipped, to bound its reply's memory.
@@ -96,7 +100,8 @@ extension ClusterRouter {
     /// Tells the holders of recalled sessions to drop their copies.
     public mutating func recall(_ sessions: [(holder: NodeID, session: UInt64)]) {
         for (holder, session) in sessions {
-            forwarder.sendMessage(.recall(session: session), to: holder, of: session, host, &responder)
+            forwarder.sendMessage(
+                .recall(session: session), to: holder, of: session, host, &responder)
         }
     }
 
@@ -162,7 +167,8 @@ extension ClusterRouter {
 extension Forwarder {
     /// Sends a message to the holder of a session, be it a member or a guest.
     mutating func sendMessage(
-        _ body: CoherenceMessage.Body, to holder: NodeID, of session: UInt64, _ host: any RouterHost, _ responder: inout Responder
+        _ body: CoherenceMessage.Body, to holder: NodeID, of session: UInt64,
+        _ host: any RouterHost, _ responder: inout Responder
     ) {
         guard let link = host.useSessions({ $0.link(of: session, holder) }) else {
             return sendMessage(body, to: holder, &responder.effects)

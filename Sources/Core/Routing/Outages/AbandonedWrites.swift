@@ -100,7 +100,8 @@ extension LoopOutages {
     ///
     /// - Returns: True if `isLate` is true or a value has been on its way for that long.
     mutating func hangUp(
-        _ connection: ConnectionNumber, isLate: Bool, _ forwarder: inout Forwarder, _ responder: inout Responder
+        _ connection: ConnectionNumber, isLate: Bool, _ forwarder: inout Forwarder,
+        _ responder: inout Responder
     ) -> Bool {
         guard let queue = responder.replies.connections.find(connection), !queue.pointee.isPeer,
             queue.pointee.waitingCount > 0

@@ -10,7 +10,8 @@ extension Forwarder {
     ) -> Bool {
         let isHeld =
             (request.isBackedUp || faults.answersSoftly && request.failure.mayBeSoft)
-            && keepForRetry(request, Array(text), epoch: 0, failedOn: link, isWhole: isWhole, &responder)
+            && keepForRetry(
+                request, Array(text), epoch: 0, failedOn: link, isWhole: isWhole, &responder)
         if !isHeld { responder.fail(request, isKnown: true) }
         return isHeld
     }
@@ -52,7 +53,9 @@ extension Forwarder {
         case .ordinary, nil: return false
         case .owedDelete(let epoch): faults.deleteResults.append((request.slot, epoch))
         case .refused(let text, let isWhole):
-            _ = text.withUnsafeBytes { holdOrFail(request, $0, failedOn: link, isWhole: isWhole, &responder) }
+            _ = text.withUnsafeBytes {
+                holdOrFail(request, $0, failedOn: link, isWhole: isWhole, &responder)
+            }
         }
         return true
     }

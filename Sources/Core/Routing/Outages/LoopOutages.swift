@@ -78,7 +78,8 @@ struct LoopOutages {
 
     /// Resends the retries that are due, unless they get a soft answer or must wait for a delete.
     mutating func resend(_ forwarder: inout Forwarder, _ responder: inout Responder) {
-        for retry in forwarder.takeDueRetries(&responder) where !intercept(retry, &forwarder, &responder) {
+        for retry in forwarder.takeDueRetries(&responder)
+        where !intercept(retry, &forwarder, &responder) {
             forwarder.resend(retry, &responder)
         }
     }
@@ -119,7 +120,9 @@ struct LoopOutages {
             }
         }
         if isReopening || host.owesDeletes && host.useOutageLedger({ $0.contains(request.hash) }) {
-            let link = retry.answer.flatMap { forwarder.findLink(toOwnerOf: $0.key.span.bytes, &responder.effects) }
+            let link = retry.answer.flatMap {
+                forwarder.findLink(toOwnerOf: $0.key.span.bytes, &responder.effects)
+            }
             if !forwarder.keepForRetry(request, retry.text, epoch: 0, failedOn: link, &responder) {
                 responder.fail(request, isKnown: true)
             }
@@ -130,7 +133,8 @@ struct LoopOutages {
 
     /// Answers a write that no node has executed.
     private mutating func answerEarly(
-        _ request: PendingRequest, _ answer: SoftAnswer, _ forwarder: borrowing Forwarder, _ responder: inout Responder
+        _ request: PendingRequest, _ answer: SoftAnswer, _ forwarder: borrowing Forwarder,
+        _ responder: inout Responder
     ) {
         guard
             answer.isAdd
@@ -173,7 +177,9 @@ struct LoopOutages {
     /// Delivers owed deletes, and answers the writes that have waited for them.
     mutating func step(_ forwarder: inout Forwarder, _ responder: inout Responder) {
         // Record new deletes first, so that an earlier delete of the key cannot settle them.
-        let writes = responder.waits.parked[.delete].compactMap { owe(for: $0, &forwarder, &responder) }
+        let writes = responder.waits.parked[.delete].compactMap {
+            owe(for: $0, &forwarder, &responder)
+        }
         let settled = deletes.takeResults(&forwarder)
         let waiting = writes.compactMap { review($0, settled, forwarder, &responder) }
         responder.waits.parked.replace(.delete, with: waiting)
@@ -181,7 +187,9 @@ struct LoopOutages {
     }
 
     /// Records the delete that a write waits for; returns nil if the write has been answered.
-    private mutating func owe(for write: ParkedCommand, _ forwarder: inout Forwarder, _ responder: inout Responder)
+    private mutating func owe(
+        for write: ParkedCommand, _ forwarder: inout Forwarder, _ responder: inout Responder
+    )
         -> ParkedCommand?
     {
         guard write.stage == .new else { return write }

@@ -148,7 +148,8 @@ struct OwedDeletes {
     }
 
     private mutating func send(
-        _ key: [UInt8], evenIfSilent: Bool = false, _ forwarder: inout Forwarder, _ responder: inout Responder
+        _ key: [UInt8], evenIfSilent: Bool = false, _ forwarder: inout Forwarder,
+        _ responder: inout Responder
     ) -> Bool {
         guard let number = forwarder.findLink(toOwnerOf: key.span.bytes, &responder.effects),
             let link = forwarder.links[number],

@@ -80,8 +80,10 @@ extension Forwarder {
         faults.nextSlowCheck = now + LinkWatch.checkInterval / 2
         // A write that was not sent is answered after 0.4 s, and only a delete waits longer.
         var writes = responder.waits.parked[.delete].map { (request: $0.request, isLost: true) }
-        writes += responder.waits.parked[.owner].filter { $0.request.verb == .delete && $0.answer != nil }
-            .map { ($0.request, false) }
+        writes += responder.waits.parked[.owner].filter {
+            $0.request.verb == .delete && $0.answer != nil
+        }
+        .map { ($0.request, false) }
         for case let link? in links.places {
             guard let open = link.pointee.state.open, open.pointee.watch.isSilent else { continue }
             let isLost = open.pointee.watch.silence >= Outage.deleteWait

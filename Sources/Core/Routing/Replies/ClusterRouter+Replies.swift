@@ -50,7 +50,9 @@ extension ClusterRouter {
     public mutating func release(
         _ reply: inout ReplyBuffer, of connection: RoutedConnection
     ) -> ReplyDelivery {
-        guard let queue = connection.queue, responder.replies.hasOutstanding(queue) else { return .send }
+        guard let queue = connection.queue, responder.replies.hasOutstanding(queue) else {
+            return .send
+        }
         return enqueue(&reply, of: queue)
     }
 
@@ -91,7 +93,9 @@ extension ClusterRouter {
     // MARK: Reply queues
 
     /// Returns the caller's identifier for a connection, or nil if it is closed.
-    public func client(of connection: ConnectionNumber) -> UInt? { responder.replies.client(of: connection) }
+    public func client(of connection: ConnectionNumber) -> UInt? {
+        responder.replies.client(of: connection)
+    }
 
     /// Returns true if a new reply must go through the connection's queue instead of to its socket.
     public func hasOutstanding(_ connection: ConnectionNumber) -> Bool {
@@ -109,7 +113,9 @@ extension ClusterRouter {
     }
 
     /// Asks for a `reply` effect for a connection before the current iteration ends.
-    public mutating func review(_ connection: ConnectionNumber) { responder.replies.review(connection) }
+    public mutating func review(_ connection: ConnectionNumber) {
+        responder.replies.review(connection)
+    }
 
     /// Returns the state of a connection's queue, and resumes the connection if it has drained.
     public mutating func progress(of connection: ConnectionNumber) -> ReplyProgress {

@@ -17,7 +17,9 @@ struct LinkHold {
 
 extension Forwarder {
     /// Handles a signal that arrived on a link that this node has opened.
-    mutating func receive(_ signal: RestartSignal, over number: Int, _ responder: inout Responder) throws(PeerFrameError) {
+    mutating func receive(_ signal: RestartSignal, over number: Int, _ responder: inout Responder)
+        throws(PeerFrameError)
+    {
         guard let link = links[number] else { return }
         links.activate(link)
         switch signal {
@@ -34,7 +36,9 @@ extension Forwarder {
     /// Confirms a hold once the link is idle, and ends it if the successor is late.
     mutating func reviewHold(of number: Int, _ responder: inout Responder) {
         guard let link = links[number], let hold = link.pointee.hold else { return }
-        guard now < hold.end, !link.pointee.isRetiring else { return endHold(of: number, &responder) }
+        guard now < hold.end, !link.pointee.isRetiring else {
+            return endHold(of: number, &responder)
+        }
         faults.isHolding = true
         let openings = link.pointee.openings
         guard link.pointee.state.open?.pointee.inFlight == 0, hold.toldAtOpening != openings else {

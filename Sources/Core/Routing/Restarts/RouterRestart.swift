@@ -52,7 +52,9 @@ public struct RouterRestart {
         restart.holding = router.restart.holding
         if stage == .retiring {
             restart.hasReadLeases = router.copies.renewalDue != nil
-            if router.host.loop == 0 { recallCopies(router.host, &router.forwarder, &router.responder) }
+            if router.host.loop == 0 {
+                recallCopies(router.host, &router.forwarder, &router.responder)
+            }
         }
         router.copies.isRestarting = stage != .serving
         if stage == .serving { restart.resumePeers(&router.responder) }
@@ -68,7 +70,8 @@ public struct RouterRestart {
             return sessions.recallAll(at: now)
         }
         for (holder, session) in recalled {
-            forwarder.sendMessage(.recall(session: session), to: holder, of: session, host, &responder)
+            forwarder.sendMessage(
+                .recall(session: session), to: holder, of: session, host, &responder)
         }
     }
 
@@ -102,7 +105,8 @@ public struct RouterRestart {
 
     /// Advances the current stage at the end of an iteration, and reports its end.
     mutating func step(
-        _ host: any RouterHost, _ forwarder: borrowing Forwarder, _ guests: GuestLinks, _ responder: inout Responder
+        _ host: any RouterHost, _ forwarder: borrowing Forwarder, _ guests: GuestLinks,
+        _ responder: inout Responder
     ) {
         guard stage != .arriving || forwarder.table != nil else { return }
         let now = forwarder.now
@@ -114,7 +118,8 @@ public struct RouterRestart {
     }
 
     private mutating func hasEnded(
-        after time: Interval, _ host: any RouterHost, _ forwarder: borrowing Forwarder, _ guests: GuestLinks, _ responder: inout Responder
+        after time: Interval, _ host: any RouterHost, _ forwarder: borrowing Forwarder,
+        _ guests: GuestLinks, _ responder: inout Responder
     ) -> Bool {
         switch stage {
         case .retiring:

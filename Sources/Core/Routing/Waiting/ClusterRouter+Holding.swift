@@ -17,7 +17,9 @@ extension ClusterRouter {
     /// Holds a reply until its needs are met.
     mutating func hold(_ reply: HeldReply, until needs: ReplyNeeds) {
         let ticket = responder.waits.replies.add(reply, needs: needs.reasons)
-        if let request = reply.request, let queue = responder.replies.connections.find(request.connection) {
+        if let request = reply.request,
+            let queue = responder.replies.connections.find(request.connection)
+        {
             // The queue's limit on bytes does not count the replies that are held.
             let isLarge = reply.bytes.count > Self.smallReplyBytes
             if isLarge || values.pauses(for: needs.gaps, after: queue.pointee.waitingCount) {
@@ -83,7 +85,8 @@ extension ClusterRouter {
         case .frame(let connection, let identifier) where reply.hasFailed:
             let frame = PeerFrame(
                 .notExecuted, identifier: identifier, epoch: epoch, deadline: now.instant)
-            responder.replies.append(frame, [ServeGate.Refusal.unconfirmed.rawValue], to: connection)
+            responder.replies.append(
+                frame, [ServeGate.Refusal.unconfirmed.rawValue], to: connection)
         case .frame(let connection, _):
             reply.bytes.withUnsafeBytes { responder.replies.append($0, to: connection) }
         case .deferred(var result):

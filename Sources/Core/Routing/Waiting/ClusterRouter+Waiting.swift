@@ -43,7 +43,9 @@ extension ClusterRouter {
     /// Ends the pauses that waited for a connection's own replies.
     @inline(__always)
     mutating func reviewPauses(of connection: ConnectionNumber) {
-        guard let queue = responder.replies.connections.find(connection), !queue.pointee.pauses.isEmpty else {
+        guard let queue = responder.replies.connections.find(connection),
+            !queue.pointee.pauses.isEmpty
+        else {
             return
         }
         if queue.pointee.endPauses(&responder.effects) { fills.reads.remove(connection) }

@@ -2,7 +2,7 @@
 //
 // Versions only rise, so an item at or above ``Store/floor`` is unaffected and needs no prefix
 // lookup. Once a sweep has covered the whole index, no flushed item remains: the floor drops back,
-// and the flush is forgotten.
+// and the flush is removed.
 public import Primitives
 
 /// A sweep for items under flushed prefixes.
@@ -76,14 +76,14 @@ extension Store {
         set { record?.knownFlush = newValue }
     }
 
-    /// Adopts the cluster's list of flushes, and forgets unlisted flushes that have been swept.
+    /// Adopts the cluster's list of flushes, and removes unlisted flushes that have been swept.
     ///
     /// - Parameters:
     /// - flushes: At most ``PrefixFlush/limit`` flushes, sorted by number. Unswept flushes are kept
     ///   in addition.
     /// - known: Flushes with a higher number are new.
     /// - minVersion: The lowest version that survives a new flush.
-    /// - keepsOthers: True to forget nothing this time.
+    /// - keepsOthers: True to remove nothing this time.
     public mutating func remember(
         _ flushes: [PrefixFlush], after known: UInt64, below minVersion: Version,
         keepsOthers: Bool = false

@@ -78,7 +78,8 @@ extension WholeCluster {
             // A write whose owner was lost waits for the delete that its node then owes.
             let owed = nodes[index].process?.loops[0].host.memory.outages
             // A backed-up key waits as long, and a new process's first table may still list it.
-            if operation.isBackedUp || !operation.isPlainRead && owed?.contains(hashes[key]) == true {
+            if operation.isBackedUp || !operation.isPlainRead && owed?.contains(hashes[key]) == true
+            {
                 end = max(end, operation.began + Self.outagePatience)
             }
             let longest = operation.began + Self.returnPatience + Self.drillPatience

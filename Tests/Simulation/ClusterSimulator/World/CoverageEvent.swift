@@ -121,7 +121,8 @@ extension CoverageEvent {
     /// Events of a cluster with backups.
     public static let backups: [CoverageEvent] = [
         .repliesHeld, .writesBackedUp, .backupReads, .backupsStuck, .backupMessagesDelayed,
-        .machinesLostWithBackups, .ownersLostWithWrites, .discardedKeysBackedUp, .backupNodesLagging,
+        .machinesLostWithBackups, .ownersLostWithWrites, .discardedKeysBackedUp,
+        .backupNodesLagging,
         .machinesLostInEvents, .writesRepeated,
     ]
 

@@ -32,7 +32,9 @@ extension WholeCluster {
 
         for key in backedUp { _ = try store(key, through: [owner.index]) }
         try ask(.steer(.drain(.init(owner.id, bootID: process.bootID))), at: owner.index)
-        try run(atMost: Self.returnPatience) { $0.movingKey(of: backedUp, notTo: backup.node) != nil }
+        try run(atMost: Self.returnPatience) {
+            $0.movingKey(of: backedUp, notTo: backup.node) != nil
+        }
         if let key = movingKey(of: backedUp, notTo: backup.node) {
             world.coverage.add(.backupNodesLagging)
             lagging.areTablesHeld = true
