@@ -22,7 +22,8 @@ VALUE = b"v" * 1000
 
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[NearCluster]:
-    with NearCluster(tmp_path_factory.mktemp("near")) as cluster:
+    # The tests read the near node's own admin pages, which know the cluster only on a member.
+    with NearCluster(tmp_path_factory.mktemp("near"), is_member=True) as cluster:
         yield cluster
 
 

@@ -21,9 +21,10 @@ NEAR = 3
 
 
 class NearCluster(Cluster):
-    """Three owners, and a node beside the programs of this machine."""
+    """Three owners, and a near node, which connects like a client unless it `is_member`."""
 
-    def __init__(self, folder: Path, *near_flags: str, threads: int = 1, login: bytes = b""):
+    def __init__(self, folder: Path, *near_flags: str, threads: int = 1, login: bytes = b"", is_member: bool = False):
+        self.is_member = is_member
         self.path = folder / "near.sock"
         self._near_flags = near_flags
         self._login = login  # For clients of the near node.
@@ -33,7 +34,28 @@ class NearCluster(Cluster):
         if number != NEAR:
             return Node(*flags)
         flags = [*flags, "-s", str(self.path), "-a", "777", "--near-memory", "8"]
+        if not self.is_member:
+            for option in ("--join", "--peer-listen"):
+                del flags[flags.index(option) : flags.index(option) + 2]
+            flags += ["--servers", ",".join(node.name for node in self.nodes[:NEAR])]
         return Node(*flags, *self._near_flags, login=self._login)
+
+    def live(self) -> list[Node]:
+        """Returns the members that are running."""
+        return [node for node in self.nodes[: NEAR + self.is_member] if node.is_running()]
+
+    def await_ring(self, count: int) -> float:
+        """Waits until `count` nodes serve, of which the near node is one."""
+        seconds = super().await_ring(count - (not self.is_member))
+        near = self.nodes[NEAR]
+        epoch = self.live()[0].statistics("cluster")["cluster_installed_epoch"]
+
+        def serves() -> bool:
+            numbers = near.statistics("cluster")
+            return int(numbers["cluster_serve_lease_ms"]) > 0 and int(numbers["cluster_installed_epoch"]) >= int(epoch)
+
+        wait_until(serves, near.log, 60)
+        return seconds
 
     def pin(self, key: str, value: bytes = b"first") -> None:
         """Stores a key that is to have copies whoever reads it."""
@@ -83,16 +105,17 @@ def test_what_is_read_once_is_in_memory_from_then_on(cluster: NearCluster) -> No
         region.close()
 
 
-def test_nobody_else_is_sent_there_or_misses_it(cluster: NearCluster) -> None:
-    ports = sorted(node.port for node in cluster.nodes[:NEAR])
-    for node in cluster.nodes:
-        with node.connect() as connection:
-            listing = connection.ask(b"config get cluster\r\n", b"END\r\n").decode()
-            assert sorted(int(port) for port in re.findall(r"\|(\d+)[ \n]", listing)) == ports
-    # The alert on missing members goes by this figure.
-    url = f"http://127.0.0.1:{cluster.nodes[0].http_port}/metrics"
-    with urllib.request.urlopen(url, timeout=20) as reply:
-        assert b'kiln_members{state="alive"} 3\n' in reply.read()
+def test_nobody_else_is_sent_to_a_near_member_or_misses_it(tmp_path: Path) -> None:
+    with NearCluster(tmp_path, is_member=True) as cluster:
+        ports = sorted(node.port for node in cluster.nodes[:NEAR])
+        for node in cluster.nodes:
+            with node.connect() as connection:
+                listing = connection.ask(b"config get cluster\r\n", b"END\r\n").decode()
+                assert sorted(int(port) for port in re.findall(r"\|(\d+)[ \n]", listing)) == ports
+        # The alert on missing members goes by this figure.
+        url = f"http://127.0.0.1:{cluster.nodes[0].http_port}/metrics"
+        with urllib.request.urlopen(url, timeout=20) as reply:
+            assert b'kiln_members{state="alive"} 3\n' in reply.read()
 
 
 def test_no_read_is_older_than_the_last_answered_write(cluster: NearCluster) -> None:

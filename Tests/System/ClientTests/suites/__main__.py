@@ -47,7 +47,7 @@ def run_inside(kind: str, names: list[str]) -> None:
     log.mkdir(parents=True, exist_ok=True)
     packages = Packages(FOLDER)
     for name in names:
-        with tempfile.TemporaryDirectory() as folder, Target(kind, Path(folder), packages, name == "limits") as target:
+        with tempfile.TemporaryDirectory() as folder, Target(kind, Path(folder), packages, name) as target:
             results = Suites(packages, target, log).run(name)
         (log / f"{name}.json").write_text(json.dumps(results))
 

@@ -65,8 +65,9 @@ class SASLServer(Server):
 class Target:
     """The running servers; a context. The ports of `limits` are open for that suite alone: another wants one closed."""
 
-    def __init__(self, kind: str, folder: Path, packages: Packages, for_limits: bool = False):
+    def __init__(self, kind: str, folder: Path, packages: Packages, suite: str):
         self.kind = kind
+        self._has_near_node = suite == "django"
         self._folder = folder
         self._packages = packages
         self.authority = Authority(folder)
@@ -74,7 +75,7 @@ class Target:
         self._key = self._secret(folder / "cluster.key", secrets.token_hex(32))
         plain: Options = ("-p", str(PORT))
         encrypted: Options = ("-p", str(TLS_PORT), *tls_options(self.authority.sign("server")))
-        if for_limits:
+        if suite == "limits":
             # Both at one node: the suite flushes through both without waiting, and writes through one.
             plain += tuple(word for port in LIMITS_PORTS for word in ("-l", f"127.0.0.1:{port}"))
         guarded: Options = ("-p", str(LIMITS_LOGIN_PORT), "-Y", str(users))
@@ -85,6 +86,9 @@ class Target:
             (encrypted, {"context": self.authority.context()}),
             (guarded, {"login": LOGIN.replace(":", " ").encode()}),
         ]
+        if self._has_near_node:
+            # A near node connects to all owners in one way, and Django uses neither TLS nor a login.
+            self._options[1:] = [((), {})] * 2
         self._stack = ExitStack()
 
     def __enter__(self) -> "Target":
@@ -97,7 +101,8 @@ class Target:
                 stack.enter_context(SASLServer())
             else:
                 cluster = stack.enter_context(OwnOptions(self._options, self._key))
-                stack.enter_context(NearNode(cluster.nodes[0].name, NEAR_SOCKET))
+                if self._has_near_node:
+                    stack.enter_context(NearNode(cluster.nodes[0].name, NEAR_SOCKET))
             # It is limits' own, to which no other server belongs.
             stack.enter_context(Server(self.kind, unix_socket=SOCKET))
             self._stack = stack.pop_all()
