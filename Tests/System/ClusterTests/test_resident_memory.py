@@ -1,6 +1,5 @@
 """`-m` bounds the process: a full node stays within 16 MiB of it, and a burst of forwarded reads is bounded."""
 
-import os
 import random
 import selectors
 from contextlib import ExitStack
@@ -107,14 +106,6 @@ def count_hits(reply, keys, size):
     return hits
 
 
-def put_first(cluster):
-    """Gives the nodes the CPU before other programs, which could make an owner miss a timeout, and so a read miss."""
-    if os.geteuid() == 0:
-        for node in cluster.nodes:
-            for thread in os.listdir(f"/proc/{node.process.pid}/task"):
-                os.setpriority(os.PRIO_PROCESS, int(thread), -20)
-
-
 @pytest.mark.parametrize("threads", [1, 4])
 def test_a_full_node_stays_near_its_limit(threads):
     with Server("kiln", "-m", "64", "-t", str(threads)) as server:
@@ -122,10 +113,10 @@ def test_a_full_node_stays_near_its_limit(threads):
         await_bound(server)
 
 
+@pytest.mark.alone
 @pytest.mark.parametrize("threads", [1, 4])
 def test_a_burst_of_forwarded_reads_is_bounded_answered_and_released(threads):
     with Cluster([1, 1, 1], "--hot-keys", "off", threads=threads) as cluster:
-        put_first(cluster)
         home = cluster.nodes[0]
         fill(home)
         await_bound(home)
@@ -142,10 +133,10 @@ def test_a_burst_of_forwarded_reads_is_bounded_answered_and_released(threads):
         await_bound(home)
 
 
+@pytest.mark.alone
 def test_a_burst_of_hot_keys_without_copies_is_bounded_too():
     """Most of the pinned keys' copies do not fit, so their reads are forwarded."""
     with Cluster([1, 1, 1]) as cluster:
-        put_first(cluster)
         home = cluster.nodes[0]
         size = 200_000
         keys = fill_first_node(cluster, 100, size)
