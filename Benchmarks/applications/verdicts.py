@@ -8,7 +8,7 @@ from .ways import WAYS
 
 #: The judged plays, each with the time in which a node may still send writes to the victim. A killed process resets
 #: its connections at once. A cut shows only after a request has been sent and has waited for 0.4 s.
-IN_FLIGHT_SECONDS = {"kill": 0.25, "cut": 1.0}
+IN_FLIGHT_SECONDS = {"kill": 0.25, "crash": 0.25, "cut": 1.0}
 
 
 def describe(played: Round, error: ClientError) -> str:
@@ -123,7 +123,7 @@ RULES = [
         None,
         "a client gives up the near node over a `set` or `delete`",
         address_given_up_over_a_write,
-        plays=["kill", "pause", "pause-again"],
+        plays=["kill", "crash", "pause", "pause-again"],
         ways=["near"],
     ),
 ]

@@ -31,7 +31,9 @@ class Unit:
     def __init__(self, name: str, folder: Path):
         self.restart_seconds = restart_seconds(name)
         self._variables = _settings(name, "Environment")
-        self._stored: dict[str, int] = {}
+        (self._store_limit,) = map(int, _settings(name, "FileDescriptorStoreMax"))
+        #: The names and descriptors, oldest first.
+        self._stored: list[tuple[str, int]] = []
         self._held: socket.socket | None = None
         self._path = folder / "notify"
         self._notices = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
@@ -50,24 +52,25 @@ class Unit:
     def prepare_start(self) -> tuple[list[str], tuple[int, ...]]:
         """Returns the command prefix of the unit's next process, and the descriptors that it must inherit."""
         self._catch_up()
-        passed = dict(self._stored)
+        passed = self._stored.copy()
         if self._held:
             # systemd clears O_NONBLOCK before each start.
             self._held.setblocking(True)
-            passed["kiln-socket"] = self._held.fileno()
+            passed.insert(0, ("kiln-socket", self._held.fileno()))
+        names, numbers = [name for name, _ in passed], tuple(number for _, number in passed)
         script = 'exec "$@"'
-        for place, number in enumerate(passed.values(), FIRST_DESCRIPTOR):
+        for place, number in enumerate(numbers, FIRST_DESCRIPTOR):
             script += f" {place}<&{number} {number}<&-"
         if passed:
-            script = f"export LISTEN_PID=$$ LISTEN_FDS={len(passed)} LISTEN_FDNAMES={':'.join(passed)}; {script}"
+            script = f"export LISTEN_PID=$$ LISTEN_FDS={len(passed)} LISTEN_FDNAMES={':'.join(names)}; {script}"
         prefix = ["env", f"NOTIFY_SOCKET={self._path}", *self._variables, "bash", "-c", script, "bash"]
-        return prefix, tuple(passed.values())
+        return prefix, numbers
 
     def empty_store(self) -> None:
         """Drops the stored descriptors, and with them the memory file, as a stop of the unit or a reboot does."""
         self._catch_up()
         while self._stored:
-            os.close(self._stored.popitem()[1])
+            os.close(self._stored.pop()[1])
 
     def close(self) -> None:
         self.empty_store()
@@ -85,13 +88,14 @@ class Unit:
     def _receive(self) -> None:
         while (message := socket.recv_fds(self._notices, 4096, 1))[0]:
             fields = dict(line.partition("=")[::2] for line in message[0].decode().splitlines())
-            if "FDSTOREREMOVE" in fields and fields["FDNAME"] in self._stored:
-                os.close(self._stored.pop(fields["FDNAME"]))
+            if "FDSTOREREMOVE" in fields:
+                for entry in [entry for entry in self._stored if entry[0] == fields["FDNAME"]]:
+                    self._stored.remove(entry)
+                    os.close(entry[1])
             for descriptor in message[1]:
-                # A restart in place stores the same file again.
-                if (earlier := self._stored.get(fields["FDNAME"])) is not None:
-                    os.close(earlier)
-                self._stored[fields["FDNAME"]] = _out_of_the_way(descriptor)
+                is_known = any(os.path.sameopenfile(descriptor, stored) for _, stored in self._stored)
+                if not is_known and len(self._stored) < self._store_limit:
+                    self._stored.append((fields["FDNAME"], _out_of_the_way(descriptor)))
                 os.close(descriptor)
             if "BARRIER" in fields:
                 self._caught_up.release()

@@ -9,7 +9,7 @@ import pytest
 
 from blackbox import binary
 from blackbox.cluster import Cluster, Node
-from blackbox.servers import REPOSITORY
+from blackbox.servers import REPOSITORY, kiln_binary
 
 VALUE = b"v" * 100
 ROUNDS = 1000
@@ -38,6 +38,9 @@ class CountedCluster(Cluster):
 
 @pytest.fixture(scope="module")
 def counted(tmp_path_factory: pytest.TempPathFactory) -> Iterator[CountedCluster]:
+    record = kiln_binary().parent.parent / "optimised-modules"
+    if record.exists() and record.read_text() == "core\n":
+        pytest.skip("an unoptimised node allocates: run `scripts/build-tests kiln` first")
     library = tmp_path_factory.mktemp("allocations") / "count_malloc.so"
     source = REPOSITORY / "Benchmarks/malloc/count_malloc.c"
     subprocess.run(["cc", "-O2", "-shared", "-fPIC", "-fno-builtin", "-o", library, source], check=True)

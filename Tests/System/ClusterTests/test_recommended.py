@@ -3,6 +3,7 @@
 A test of a fault that Kiln still has ends with `pytest.fail`, so that only this last check may fail as expected.
 """
 
+import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
@@ -19,10 +20,6 @@ CLIENT_TIMEOUT_SECONDS = 4
 
 def known_fault(reason):
     return pytest.mark.xfail(reason=reason, raises=pytest.fail.Exception, strict=True)
-
-
-def follower_of(cluster):
-    return (cluster.leader() + 1) % len(cluster.nodes)
 
 
 def test_the_setup_has_tls_logins_guests_and_memory_files(recommended):
@@ -46,6 +43,7 @@ def test_increments_in_flight_count_once_when_the_unit_restarts_a_crashed_node(r
         near = cluster.add_near_node()
         for victim in range(3):
             keys = keys_of(cluster, victim, SESSIONS)[:12]
+            assert keys
             with ExitStack() as stack:
                 clients = {key: stack.enter_context(near.connect()) for key in keys}
                 assert {client.set(key, b"40") for key, client in clients.items()} == {b"STORED"}
@@ -65,22 +63,33 @@ def test_increments_in_flight_count_once_when_the_unit_restarts_a_crashed_node(r
 
 @known_fault("an owner that is cut off from its peers holds its replies after its lease has ended")
 def test_a_session_write_ends_within_the_recommended_timeout_when_its_owner_is_cut_off(recommended):
-    with recommended(backups=["session:*"]) as cluster:
-        near, victim = cluster.add_near_node(), follower_of(cluster)
-        keys = keys_of(cluster, victim, SESSIONS)[:20]
-        fill(near, keys)
-
-        def write(number):
-            time.sleep(number * 0.1)
-            with near.connect() as client:
+    def write(key):
+        """Saves a session until its owner is replaced, and returns each reply with its wait."""
+        results = []
+        with near.connect() as client:
+            while not done.wait(0.05):
                 began = time.monotonic()
-                return client.set(keys[number], b"new"), time.monotonic() - began
+                results.append((client.set(key, b"new"), time.monotonic() - began))
+        return results
 
-        cluster.network.cut([victim], [number for number in range(3) if number != victim])
-        with ThreadPoolExecutor(len(keys)) as pool:
-            replies, waits = zip(*pool.map(write, range(len(keys))), strict=True)
-        if set(replies) != {b"STORED"} or max(waits) >= CLIENT_TIMEOUT_SECONDS:
-            pytest.fail(f"the longest write took {max(waits):.2f} s, and the replies are {set(replies)}")
+    with recommended(backups=["session:*"]) as cluster:
+        near = cluster.add_near_node()
+        for victim in range(3):
+            keys, done = keys_of(cluster, victim, SESSIONS)[:8], threading.Event()
+            survivor = cluster.nodes[(victim + 1) % 3]
+            with ThreadPoolExecutor(len(keys)) as pool:
+                writers = [pool.submit(write, key) for key in keys]
+                try:
+                    cluster.network.cut([victim], [number for number in range(3) if number != victim])
+                    wait_until(lambda node=survivor: len(node.verb("ring")["members"]) == 2, "the owner is replaced")
+                finally:
+                    done.set()
+            replies, waits = zip(*(result for writer in writers for result in writer.result()), strict=True)
+            if set(replies) != {b"STORED"} or max(waits) >= CLIENT_TIMEOUT_SECONDS:
+                pytest.fail(f"the longest write took {max(waits):.2f} s, and the replies are {set(replies)}")
+            cluster.network.heal()
+            cluster.await_ring(3)
+            cluster.await_backups()
 
 
 @known_fault("a near node gives up its links after 0.4 s, before TCP's second retry")

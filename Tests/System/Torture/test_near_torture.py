@@ -17,6 +17,8 @@ DRIVER = Path(__file__).with_name("near_torture.py")
 
 
 def torture(*words: str) -> subprocess.CompletedProcess[str]:
+    if reason := reason_to_skip():
+        pytest.skip(reason)
     environment = {"PYTHONPATH": str(DRIVER.parents[2] / "Support"), "KILN_BINARY": str(kiln_binary())}
     run = subprocess.run(
         [sys.executable, str(DRIVER), "--seed", "1", *words],
@@ -31,9 +33,6 @@ def torture(*words: str) -> subprocess.CompletedProcess[str]:
 
 
 def test_no_program_reads_an_old_value(tmp_path: Path) -> None:
-    reason = reason_to_skip()
-    if reason:
-        pytest.skip(reason)
     faults = [word for name in FAULTS for word in ("--fault", name)]
     run = torture("--time", "40", *faults, "--keep", str(tmp_path))
     assert run.returncode == 0, run.stdout[-4000:] + run.stderr[-2000:]

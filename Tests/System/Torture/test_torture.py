@@ -47,8 +47,8 @@ def test_a_short_torture_of_nodes_that_keep_their_items(tmp_path: Path) -> None:
 
 
 def test_a_short_torture_with_backups(tmp_path: Path) -> None:
-    """A killed and a paused node cost no item."""
-    output = torture(tmp_path, "--time", "0", "--backups", "--fault", "kill", "--fault", "pause")
+    """A node that loses its memory file and a paused node cost no item."""
+    output = torture(tmp_path, "--time", "0", "--backups", "--fault", "jump", "--fault", "pause")
     assert "120 protected items were checked" in output
 
 

@@ -5,8 +5,8 @@ private let folder = ScriptFolder(beside: #filePath)
 
 /// Runs scripts that list one server's inputs and its exact effects.
 ///
-/// `UPDATE_SCENARIOS=1 swift test --filter ScenarioTests` regenerates the effects; review the diff
-/// before committing it.
+/// `UPDATE_SCENARIOS=1 make test ONLY=Raft` regenerates the effects; review the diff before
+/// committing it.
 @Suite struct ScenarioTests {
     @Test("all scenarios are found")
     func areFound() {
