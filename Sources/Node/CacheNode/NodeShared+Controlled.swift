@@ -67,12 +67,17 @@ extension NodeShared: ControlledNode {
         return coherence?.sessions.withLock { $0.isRecallDone(at: time) } ?? true
     }
 
-    func beginServing() {
+    /// Ends the time in which a near node's own socket refuses clients; it may be called again.
+    func listenOnUnixSocket() throws(NodeError) {
         for listener in listeners where listener.isUnix && !listener.isManaged {
-            do throws(NodeError) { try listener.listen(backlog: configuration.backlog) } catch {
-                logger.error("\(error)")
-                return askToStop()
-            }
+            try listener.listen(backlog: configuration.backlog)
+        }
+    }
+
+    func beginServing() {
+        do throws(NodeError) { try listenOnUnixSocket() } catch {
+            logger.error("\(error)")
+            return askToStop()
         }
         inboxes[0].post(.beginServing)
         announce("serving on")

@@ -52,6 +52,8 @@ package protocol ControlledNode: Sendable {
     func askToStop()
     /// Begins a restart in place, unless the node cannot do that now.
     func askToRestart()
+    /// Reads a guest's password and certificates again.
+    func reloadCredentials()
     /// Opens the node to all clients and logs that; called when it gets its first serve lease.
     func beginServing()
 }

@@ -151,7 +151,8 @@ struct ClusterOptions: ParsableArguments {
     @Option(
         name: .customLong("data-dir"),
         help: ArgumentHelp(
-            "Directory for the node's identity and Raft state. A node without one cannot vote.",
+            "Directory for the node's identity and Raft state. A node without one cannot vote."
+                + " With --servers, it remembers the cluster's members.",
             valueName: "path"))
     var dataDirectory: String?
 

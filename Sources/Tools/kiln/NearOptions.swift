@@ -1,5 +1,6 @@
 import ArgumentParser
 import CacheNode
+import Glibc
 import NodeControl
 import NodeTransport
 import Placement
@@ -30,7 +31,7 @@ struct NearOptions: ParsableArguments {
 
     @Option(
         help: ArgumentHelp(
-            "File whose first line is the account's password. Reloaded on SIGHUP.",
+            "File whose first line is the account's password. Reloaded on SIGHUP or a refusal.",
             valueName: "path"))
     var passwordFile: String?
 
@@ -59,7 +60,7 @@ struct NearOptions: ParsableArguments {
             throw ValidationError("\(option) requires --servers, as in `kiln near cache1`")
         }
         let membersOnly = [
-            ("--join", options.join != nil), ("--data-dir", options.dataDirectory != nil),
+            ("--join", options.join != nil),
             ("--cluster-key-file", options.clusterKeyFile != nil),
             ("--peer-listen", options.peerListen != nil),
             ("--peer-tls-cert", options.peerCertificate != nil),
@@ -82,6 +83,13 @@ struct NearOptions: ParsableArguments {
         if caFile != nil || clientCert != nil {
             settings.tls = TLSSettings(certificate: clientCert, authorities: caFile)
         }
+        settings.stateDirectory = options.dataDirectory ?? Self.unitStateDirectory
         node.cluster?.guest = settings
+    }
+
+    /// The first `StateDirectory` of the systemd unit that runs this process.
+    private static var unitStateDirectory: String? {
+        getenv("STATE_DIRECTORY").flatMap { String(cString: $0).split(separator: ":").first }
+            .map(String.init)
     }
 }

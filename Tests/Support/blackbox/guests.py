@@ -24,7 +24,6 @@ from typing import Any, NamedTuple, Self
 
 from .certificates import Authority, tls_options
 from .cluster import Cluster, Node, run_kiln
-from .near import accepts
 from .region import Client, Region
 from .servers import PR_SET_PDEATHSIG, kiln_binary
 from .waiting import wait_until
@@ -64,7 +63,8 @@ class Guest:
             on_failure.pop_all()
 
     def await_socket(self) -> None:
-        wait_until(lambda: accepts(self.path) or self.process.poll() is not None, self.log, PATIENCE_SECONDS)
+        """Waits until the node serves; without a cluster, its socket opens earlier."""
+        wait_until(lambda: "serving on" in self.log() or self.process.poll() is not None, self.log, PATIENCE_SECONDS)
         assert self.process.poll() is None, self.log()
 
     def await_log(self, text: str) -> None:

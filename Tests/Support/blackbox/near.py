@@ -14,7 +14,7 @@ SOCKET_ACTIVATION = 'export LISTEN_PID=$$ LISTEN_FDS=1 LISTEN_FDNAMES=kiln-socke
 
 
 def accepts(path: Path) -> bool:
-    """Returns true if a unix socket accepts a connection. A near node's does once the node can serve."""
+    """Returns true if a unix socket accepts a connection. A near node's does once it serves, or after 2 s."""
     with socket.socket(socket.AF_UNIX) as probe:
         return probe.connect_ex(str(path)) == 0
 
@@ -23,12 +23,14 @@ class NearNode:
     """Connects to ``servers`` like a client, and shares its memory at ``path``."""
 
     def __init__(self, servers: str, path: Path, *flags: str | Path, awaits_serving: bool = True):
-        is_ready = accepts if awaits_serving else Path.is_socket
+        def is_ready() -> bool:
+            return "serving on" in self.log() if awaits_serving else path.is_socket()
+
         self._output = tempfile.NamedTemporaryFile(prefix="kiln-near-")
         words = [kiln_binary(), "near", servers, "-s", path, *flags]
         self.process = subprocess.Popen(words, stdin=subprocess.DEVNULL, stdout=self._output, stderr=self._output)
         try:
-            wait_until(lambda: is_ready(path) or self.process.poll() is not None, self.log, 60)
+            wait_until(lambda: is_ready() or self.process.poll() is not None, self.log, 60)
             assert self.process.poll() is None, self.log()
         except BaseException:
             self.stop()

@@ -87,6 +87,7 @@ class Service(NetworkNode):
     def _command(self) -> list[str]:
         inside = ["ip", "netns", "exec", self.network.names[self.number]]
         settings = ["--config", str(self.machine.settings)]
+        inside += ["env", f"STATE_DIRECTORY={self.machine.state}"]
         return [*inside, *self._unit_prefix, str(self.machine.executable), *self._words(), *settings, *self.flags]
 
     def _prepare_child(self) -> None:
@@ -124,7 +125,7 @@ class NearService(Service):
         return ["near", "--unix-socket", self.name]
 
     def _await_start(self) -> None:
-        """Returns at once, because a near node answers only when it has found its cluster."""
+        """Returns at once, because a near node has no port to wait for."""
 
 
 class RecommendedCluster(Cluster):

@@ -9,6 +9,7 @@ import pytest
 from blackbox.cluster import Cluster, run_kiln
 from blackbox.guests import PATIENCE_SECONDS, Guest, Proxy, SecureCluster, ask, key_of_each_owner, store
 from blackbox.network import Network, reason_to_skip
+from blackbox.servers import kiln_binary
 from blackbox.waiting import wait_until
 
 
@@ -45,12 +46,13 @@ def test_it_serves_behind_a_firewall(walled, tmp_path):
 
 
 def test_it_serves_behind_a_balancer_and_names_the_owners_that_one_port_hides(walled, tmp_path):
+    pages = ("--http-listen", "127.0.0.1:31211")
     # The owners advertise 127.0.0.1, which leads nowhere in the near node's namespace.
     with (
         SecureCluster(tmp_path, 3, {"shop": "prefix=shop:"}) as cluster,
         Proxy(cluster.nodes) as balancer,
         Proxy(cluster.nodes[:1]) as port,
-        Guest(port.name, *cluster.credentials("shop"), wrapper=walled, waits=False) as forwarded,
+        Guest(port.name, *cluster.credentials("shop"), *pages, wrapper=walled, waits=False) as forwarded,
         Guest(balancer.name, *cluster.credentials("shop"), wrapper=walled) as balanced,
     ):
         assert_serves(balanced, cluster)
@@ -58,11 +60,14 @@ def test_it_serves_behind_a_balancer_and_names_the_owners_that_one_port_hides(wa
 
         def names_them():
             done = run_kiln("status", "--server", str(forwarded.path))
-            texts = ("not ready", "cannot reach n1 (", "n2 (", cluster.nodes[2].name, port.name)
+            texts = ("WARNING", "cannot reach n1, n2", "n1 (", "n2 (", cluster.nodes[2].name, port.name)
             return done.returncode != 0 and all(text in " ".join(done.stdout.split()) for text in texts)
 
         wait_until(names_them, lambda: str(forwarded.verb("status")), PATIENCE_SECONDS)
         forwarded.await_log("n2 (")
+        # The startup probe of the chart's sidecar passes if any owner serves.
+        probe = [*walled, kiln_binary(), "health", "--ready", "--http", pages[1]]
+        wait_until(lambda: subprocess.run(probe, capture_output=True).returncode == 0, "ready", PATIENCE_SECONDS)
 
 
 @pytest.mark.timed

@@ -7,7 +7,6 @@ import pytest
 
 from blackbox import binary
 from blackbox.guests import PASSWORD, PATIENCE_SECONDS, SecureCluster, ask, store, write_secret
-from blackbox.near import accepts
 from blackbox.waiting import wait_until
 
 ACCOUNTS = {"shop": "prefix=shop:", "reader": "read,near", "writer": "read,write,near", "far": "read,write"}
@@ -87,7 +86,7 @@ def test_sighup_reads_a_corrected_password(tmp_path):
     own = write_secret(tmp_path / "mistyped", "open barley\n")
     with SecureCluster(tmp_path, 1, {}) as cluster, cluster.guest("root", "--password-file", own, waits=False) as guest:
         guest.await_log("refuses the account or its password")
-        assert not accepts(guest.path) and "barley" not in guest.log()
+        assert "serving on" not in guest.log() and "barley" not in guest.log()
         own.write_text(PASSWORD)
         guest.process.send_signal(signal.SIGHUP)
         guest.await_socket()

@@ -9,7 +9,6 @@ import pytest
 from blackbox.certificates import Authority
 from blackbox.cluster import run_kiln
 from blackbox.guests import Guest, SecureCluster
-from blackbox.near import accepts
 from blackbox.servers import Server
 
 
@@ -19,7 +18,6 @@ from blackbox.servers import Server
         ("near", "kiln near cache1"),
         ("near 127.0.0.1:99999", "separated by commas"),
         ("near OWNER --join OWNER", "--join is for members"),
-        ("near OWNER --data-dir ABSENT", "--data-dir is for members"),
         ("near OWNER --cluster-key-file ABSENT", "--cluster-key-file is for members"),
         ("near OWNER --backup session:*", "--backup is for members"),
         ("near OWNER --flash ABSENT:64M", "--flash is for members"),
@@ -62,7 +60,7 @@ def test_the_log_says_why_a_server_is_of_no_use(owner, reference, tmp_path):
         guests = [(message, stack.enter_context(Guest(*words, waits=False))) for message, *words in cases]
         for message, guest in guests:
             guest.await_log(message)
-            assert not accepts(guest.path)
+            assert "serving on" not in guest.log()
             guest.process.terminate()
             assert guest.process.wait(30) == 0
 

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from blackbox.near import NearNode
+from blackbox.near import NearNode, accepts
 from blackbox.waiting import wait_until
 from near_tools import ServingNearNode
 
@@ -132,10 +132,11 @@ def test_a_node_that_has_not_joined_is_bypassed(client_class, owner, tmp_path, c
     ):
         with owner.connect() as connection:
             assert connection.set(b"k", b"stored") == b"STORED"
+        wait_until(lambda: accepts(path), "the socket opens", 60)
         client = client_class(path, [owner.address], timeout=20)
         assert client.get("k") == b"stored"
         assert client.set("k", b"new") and client.set_many({"l": b"1"}) == [] and client.delete("k")
-        assert len(warnings_about(caplog, path)) == 1 and "Connection refused" in caplog.text
+        assert len(warnings_about(caplog, path)) == 1 and "still starting" in caplog.text
 
 
 def test_only_the_refused_writes_of_a_batch_go_to_another_server(client_class, clean_server, tmp_path):

@@ -94,7 +94,7 @@ def test_the_line_that_it_prints_can_be_typed(cluster: Cluster, path: Path) -> N
         wait_until(is_found, f"{typed} finds the key", 30)
 
 
-def test_it_refuses_clients_until_it_can_serve(path: Path, tmp_path: Path) -> None:
+def test_it_answers_before_it_can_serve(path: Path, tmp_path: Path) -> None:
     ports, settings = tmp_path / "ports", tmp_path / "near.conf"
     settings.write_text(f"ports-file = {ports}\n")
     with Cluster([1]) as cluster:
@@ -102,15 +102,15 @@ def test_it_refuses_clients_until_it_can_serve(path: Path, tmp_path: Path) -> No
         pause(owner.process)
         with NearNode(owner.name, path, "--config", settings, awaits_serving=False):
             wait_until(ports.exists, "the node has started")
-            # An operator can still ask over TCP why it does not serve.
+            # An operator can ask why it does not serve.
             address = f"127.0.0.1:{re.search(r'client ([0-9]+)', ports.read_text())[1]}"
             wait_until(lambda: run_kiln("stats", "cluster", "--server", address).returncode == 0, "it answers", 30)
-            assert not accepts(path)
+            wait_until(lambda: accepts(path), "the socket opens", 30)
             second = run_kiln("near", owner.name, "-s", str(path), "--node-name", "second")
             assert second.returncode == 75 and str(path) in second.stderr, second
             resume(owner.process)
             with SocketClient(path) as client:
-                assert client.ask(b"set first 0 0 1\r\n1\r\n") == b"STORED\r\n"
+                wait_until(lambda: client.ask(b"set first 0 0 1\r\n1\r\n") == b"STORED\r\n", "it serves", 30)
 
 
 def test_a_killed_node_is_missed_for_a_moment(package: None, cluster: Cluster, path: Path) -> None:

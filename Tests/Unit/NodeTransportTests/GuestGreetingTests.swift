@@ -1,4 +1,6 @@
+import Placement
 import Primitives
+import Routing
 import SchemaChecks
 import Testing
 
@@ -6,6 +8,15 @@ import Testing
 
 @Suite struct GuestGreetingTests {
     private let secret = String(repeating: "a", count: 32)
+
+    @Test func aKnownClusterPassesThroughProtoc() throws {
+        let (listed, other) = (NodeAddress(host: "a", port: 1), NodeAddress(host: "b", port: 2))
+        let known = KnownCluster(
+            7, members: [Member(name: "b", client: other, peer: other)], servers: [listed],
+            answeredAt: [0])
+        let bytes = try SchemaCheck("guest.proto").pass(known.protobuf, as: "KnownCluster")
+        #expect(try KnownCluster(protobuf: bytes) == known)
+    }
 
     @Test func aWelcomePassesThroughProtoc() throws {
         let schema = try SchemaCheck("guest.proto")

@@ -114,7 +114,7 @@ sidecar:
   # A Secret in the application's namespace. It needs the entry password for logins, ca.crt for TLS, and client.pem
   # (a certificate and its key) for tls.requireClientCertificates.
   existingSecret: ""
-  # Start the application only when the near node serves. Otherwise its first requests may be refused.
+  # Start the application only when the near node reaches an owner. Otherwise its first requests may fail.
   waitForCluster: true
   resources:
     requests: {cpu: 50m}

@@ -10,10 +10,11 @@ internal import Synchronization
 struct Acceptor {
     /// The maximum number of connections accepted per listener in one event loop iteration.
     private static let limitPerTurn = 64
-    /// The longest time for which a starting near node leaves TCP clients in the backlog.
+    /// The longest time for which a starting near node refuses clients, or leaves them waiting.
     ///
-    /// After that they are accepted, so that an operator can ask why the node is not serving.
-    private static let startTimeout: Duration = .seconds(3)
+    /// The router then waits up to a second for a routing table, and both waits must end before
+    /// the clients' recommended timeout of 4 s. Without a table, reads miss and writes get errors.
+    private static let startTimeout: Duration = .seconds(2)
 
     private let shared: NodeShared
     private let epoll: Int32
@@ -21,7 +22,7 @@ struct Acceptor {
     private var nextLoop = 0
     /// The time when the node ran out of file descriptors and paused accepting; nil if not paused.
     private var pausedAt: Instant?
-    /// The end of ``startTimeout``; nil once the TCP listeners are watched.
+    /// The end of ``startTimeout``; nil once the listeners are watched.
     private var startDeadline: Instant?
     /// True while new clients wait in the backlog, because the node is restarting in place.
     private var isHeld: Bool
@@ -41,36 +42,32 @@ struct Acceptor {
 
     /// Registers the listeners with epoll; a near node does that later, in ``beginServing()``.
     static func listen(_ shared: NodeShared, _ epoll: Int32) throws(NodeError) {
-        if !shared.configuration.isNear { try watch(shared, epoll, includesUnix: true) }
+        if !shared.configuration.isNear { try watch(shared, epoll) }
     }
 
-    /// Starts to accept a near node's clients, now that it can serve them.
+    /// Starts to accept a near node's clients, unless it does so already.
     mutating func beginServing() {
-        guard shared.configuration.isNear else { return }
+        guard startDeadline.take() != nil, !shared.isStopping.load(ordering: .relaxed) else {
+            return
+        }
         // Clients may have waited at a socket unit's socket for any time.
         if !shared.restart.isHeir, shared.listeners.contains(where: \.isManaged) { noteStall() }
-        open(includesUnix: true)
-    }
-
-    /// Starts to accept TCP clients if a near node has not begun to serve in time.
-    mutating func checkStart(at now: Instant) {
-        if let startDeadline, now >= startDeadline { open(includesUnix: false) }
-    }
-
-    private mutating func open(includesUnix: Bool) {
-        startDeadline = nil
-        guard !shared.isStopping.load(ordering: .relaxed) else { return }
-        do throws(NodeError) { try Self.watch(shared, epoll, includesUnix: includesUnix) } catch {
+        do throws(NodeError) {
+            try shared.listenOnUnixSocket()
+            try Self.watch(shared, epoll)
+        } catch {
             shared.logger.error("cannot accept clients: \(error)")
             shared.askToStop()
         }
     }
 
-    private static func watch(
-        _ shared: NodeShared, _ epoll: Int32, includesUnix: Bool
-    ) throws(NodeError) {
-        for (position, listener) in shared.listeners.enumerated()
-        where includesUnix || !listener.isUnix {
+    /// Starts to accept clients if a near node has not begun to serve in time.
+    mutating func checkStart(at now: Instant) {
+        if let startDeadline, now >= startDeadline { beginServing() }
+    }
+
+    private static func watch(_ shared: NodeShared, _ epoll: Int32) throws(NodeError) {
+        for (position, listener) in shared.listeners.enumerated() {
             guard
                 kiln_epoll_add(epoll, listener.descriptor, EPOLLIN.rawValue, UInt64(position + 1))
                     == 0 || errno == EEXIST

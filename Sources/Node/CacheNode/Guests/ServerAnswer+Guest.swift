@@ -43,7 +43,7 @@ extension GuestAccess {
     /// Returns the reason why a guest is not ready, or nil if it is.
     func reasonNotReady(hasLease: Bool) -> String? {
         let owners = unreachable().map(\.text).joined(separator: ", ")
-        if !owners.isEmpty, !hasLease || !hasReachedAll.load(ordering: .acquiring) {
+        if !owners.isEmpty, !hasLease || !hasStarted.load(ordering: .acquiring) {
             return "this near node cannot reach \(owners)"
         }
         let cause = problem.withLock { $0 }
@@ -63,6 +63,9 @@ extension GuestAccess {
             return .warning(
                 "This near node cannot reach \(StatusFacts.list(lost.map(\.owner.name))).",
                 "It has tried \(lost.map(\.text).joined(separator: ", ")).")
+        }
+        if let fault = serverListFault.withLock({ $0 }) {
+            return .warning("The setting \(fault.finding).", StatusFacts.sentence(fault.advice))
         }
         let rights = welcome.withLock { $0 }.map { Rights(rawValue: $0.rights) } ?? []
         guard !wantsCopies || rights.contains(.near) else {

@@ -213,6 +213,19 @@ extension NodeShared {
         return reloading.withLock { _ in reload(configuration) }
     }
 
+    func reloadCredentials() {
+        reloading.withLock { _ in
+            do throws(NodeError) {
+                try cluster?.guest?.reload()
+                SettingsFiles.shared.finishReload(isApplied: true)
+                logger.notice("read the password and certificates again after a refusal")
+            } catch {
+                SettingsFiles.shared.finishReload(isApplied: false)
+                logger.error("keeping the refused password and certificates: \(error)")
+            }
+        }
+    }
+
     private func reload(_ configuration: NodeConfiguration?) -> String? {
         var problems: [String] = []
         func reload(_ part: String, _ body: () throws(NodeError) -> Void) {

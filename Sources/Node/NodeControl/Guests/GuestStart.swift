@@ -1,12 +1,15 @@
 // Startup of a near node that is no member: it has no peer port, gossip or Raft.
+internal import Logging
 package import NodeTransport
 internal import Placement
 internal import Primitives
+internal import Routing
 
 /// A guest that is configured but whose control thread has not started yet.
 package struct GuestStart: NodeStart {
     package let cluster: ClusterShared
     private let access: GuestAccess
+    private let memory: KnownClusterFile?
 
     /// Reads the credentials; `handover` is the previous process's record, after a restart.
     package init(
@@ -15,6 +18,7 @@ package struct GuestStart: NodeStart {
     ) throws(NodeError) {
         let name = told.nodeName ?? "near"
         access = try GuestAccess(settings, name: name, clock)
+        memory = KnownClusterFile(settings)
         let nowhere = NodeAddress(host: name, port: 0)
         var member = Member(
             name: name, id: access.greeting.id, weight: 0, client: nowhere, peer: nowhere)
@@ -26,21 +30,32 @@ package struct GuestStart: NodeStart {
     }
 
     package func run(_ node: any ControlledNode) throws(NodeError) -> NodeThread.Handle {
+        if let problem = memory?.problem {
+            node.logger.warning("starting without the remembered members: \(problem)")
+        }
+        if let path = cluster.configuration.dataDirectory {
+            try cluster.loadOwedDeletes(from: path, node.logger)
+        }
         node.send(.inheritDeletes, loop: 0)
-        return try GuestThread.start(GuestThread(node, cluster, access))
+        return try GuestThread.start(GuestThread(node, cluster, access, memory))
     }
 
-    /// Throws unless `--servers` gives a table, without which a successor would serve nothing.
+    /// Throws unless a successor would find a table, without which it would serve nothing.
     package func greet(_ clock: NodeClock) throws(NodeError) {
         let events = try GuestEvents()
-        let search = TableSearch(access, cluster, events)
+        let search = TableSearch(access, cluster, events, known: memory?.known)
         let end = clock.now + .seconds(4)
         while clock.now < end {
-            search.tend(isWanted: true, at: clock.now)
-            for (descriptor, mask) in events.wait(milliseconds: 10)
-            where search.handle(descriptor, mask, at: clock.now) != nil { return }
+            search.tend(hasLease: false, members: [], at: clock.now)
+            for (descriptor, mask) in events.wait(milliseconds: 10) {
+                guard let found = search.handle(descriptor, mask, at: clock.now) else { continue }
+                let verdict = search.membership.review(
+                    epoch: 1, of: found.cluster, leaseEnd: .distantPast, at: clock.now)
+                if verdict == .install { return }
+            }
         }
-        let reason = search.problem.isEmpty ? "no node of --servers answers" : search.problem
+        let problem = search.problem(at: clock.now)
+        let reason = problem.isEmpty ? "no node of --servers answers" : problem
         throw .cutOff(member: "its cluster", reason: reason)
     }
 }

@@ -10,7 +10,7 @@ internal import Synchronization
 
 /// Takes the place of ``ControlThread`` in a near node that is no member.
 final class GuestThread {
-    /// The time for which clients are refused while some owner has not been reached.
+    /// The time from the first table until the guest is ready without some owner.
     private static let startTimeout = Interval.seconds(3)
     /// The time after which the log names an owner that cannot be reached.
     private static let reportedSilence = Interval.seconds(3)
@@ -21,7 +21,9 @@ final class GuestThread {
     private let events: GuestEvents
     private let search: TableSearch
     private let relay: GuestRelay
-    private var membership = GuestMembership()
+    private let memory: KnownClusterFile?
+    /// The members in the newest table.
+    private var members: [Member] = []
     private var tables = TableInstaller()
     private var report: StartReport
     private var now: Instant
@@ -33,12 +35,15 @@ final class GuestThread {
     private var loopsLeft: Int?
     private var hadLease = false
 
-    init(_ node: any ControlledNode, _ cluster: ClusterShared, _ access: GuestAccess)
-        throws(NodeError)
-    {
-        (self.node, self.cluster, self.access) = (node, cluster, access)
+    private var membership: GuestMembership { search.membership }
+
+    init(
+        _ node: any ControlledNode, _ cluster: ClusterShared, _ access: GuestAccess,
+        _ memory: KnownClusterFile?
+    ) throws(NodeError) {
+        (self.node, self.cluster, self.access, self.memory) = (node, cluster, access, memory)
         events = try GuestEvents(wakeup: cluster.mailbox.wakeup.descriptor)
-        search = TableSearch(access, cluster, events)
+        search = TableSearch(access, cluster, events, known: memory?.known)
         relay = GuestRelay(access, cluster, events) { Self.complete($0, $1, node, cluster) }
         now = node.clock.now
         report = StartReport(at: now)
@@ -95,21 +100,29 @@ final class GuestThread {
         let hasLease = now < cluster.lease.end
         if hadLease && !hasLease { cluster.metrics.withLock { $0.counters.leasesLost += 1 } }
         hadLease = hasLease
-        search.tend(isWanted: !hasLease, at: now)
+        if access.takeRefusal() { node.reloadCredentials() }
+        search.tend(hasLease: hasLease, members: members, at: now)
+        // The relay must reach no other cluster, even before the first table.
+        cluster.clusterID.store(membership.choice(at: now) ?? 0, ordering: .releasing)
         relay.tend(at: now)
-        let (welcomes, problem) = (access.welcomes, search.problem)
+        let (welcomes, problem) = (access.welcomes, search.problem(at: now))
         access.problem.withLock { $0 = problem }
+        let fault = hasLease ? search.fault(among: members, at: now) : nil
+        access.serverListFault.withLock { $0 = fault }
+        if joinedAt != nil, now >= nextRestart {
+            remember(members, of: membership.cluster, answeredAt: membership.ownServers.sorted())
+        }
         if !welcomes.isEmpty {
             cluster.restrictions.inherit(
                 refusesFlushes: welcomes.contains(where: \.refusesFlushes),
                 redactsKeys: welcomes.contains(where: \.redactsKeys), at: now)
         }
         let isReady = hasLease && !tables.isBusy && access.unreachable().isEmpty
-        if isReady { access.hasReachedAll.store(true, ordering: .releasing) }
         guard cluster.isAnnounced.load(ordering: .acquiring) else { return }
         if !report.isOver, let joinedAt, isReady || now >= joinedAt + Self.startTimeout {
             report.isOver = true
             node.beginServing()
+            access.hasStarted.store(true, ordering: .releasing)
         }
         let lost = access.unreachable(for: Self.reportedSilence).map(\.text)
         let relayProblem = relay.problem.take()
@@ -119,6 +132,8 @@ final class GuestThread {
             warn("waiting for a cluster: \(problem)")
         } else if let relayProblem {
             warn("locks and flushes fail for lack of a new connection: \(relayProblem)")
+        } else if let fault {
+            warn("\(fault.finding): \(fault.advice)")
         }
     }
 
@@ -133,19 +148,28 @@ final class GuestThread {
         do throws(PlacementError) { topology = try Topology(protobuf: bytes) } catch {
             return warn("cannot read the cluster's routing table: \(error)")
         }
-        switch membership.review(
+        switch search.membership.review(
             epoch: topology.epoch, of: source, leaseEnd: cluster.lease.end, at: now)
         {
         case .install:
             joinedAt = joinedAt ?? now
             cluster.clusterID.store(source, ordering: .releasing)
+            members = topology.members
             if let next = tables.add(TableUpdate(topology)) { install(next) }
         case .changeCluster where now >= nextRestart:
             nextRestart = now + .seconds(30)
             node.logger.warning("--servers now leads to another cluster: restarting to use that")
+            remember(topology.members, of: source, answeredAt: membership.servers(naming: source))
             node.askToRestart()
         case .changeCluster, .ignore: break
         }
+    }
+
+    private func remember(_ members: [Member], of source: UInt64, answeredAt: [Int]) {
+        let known = KnownCluster(
+            source, members: members, servers: access.settings.servers,
+            answeredAt: answeredAt)
+        memory?.store(known, node.logger)
     }
 
     private func install(_ news: TableUpdate) {
@@ -179,7 +203,11 @@ final class GuestThread {
         switch request.question {
         case .statistics: Self.complete(request, .statistics(statistics), node, cluster)
         case .newEpoch: Self.complete(request, .failed("a near node owns no keys"), node, cluster)
-        case .flush, .lock, .verb: relay.add(request, at: now)
+        case .verb where cluster.clusterID.load(ordering: .acquiring) != 0:
+            relay.add(request, at: now)
+        case .flush, .lock, .verb:
+            guard joinedAt == nil else { return relay.add(request, at: now) }
+            Self.complete(request, .failed("no node can be reached"), node, cluster)
         }
     }
 

@@ -29,8 +29,14 @@ package final class GuestAccess: Sendable {
     package let welcome = Mutex<GuestWelcome?>(nil)
     /// The reason why no table has come from `--servers`; empty if there is none.
     package let problem = Mutex("")
-    /// True once the links to all owners have been open at the same time.
-    package let hasReachedAll = Atomic(false)
+    /// The mistake in `--servers`, while the guest serves.
+    package let serverListFault = Mutex<ServerListFault?>(nil)
+    /// True once the guest has reached all owners, or has stopped waiting for the last ones.
+    package let hasStarted = Atomic(false)
+    /// Set when a node refuses the login, or either side refuses the other's certificate.
+    let isRefused = Atomic(false)
+    /// The state of the credentials' files at the last refusal.
+    private let refusedFiles = Mutex<[FileStamp?]?>(nil)
 
     package init(_ settings: GuestSettings, name: String, _ clock: NodeClock) throws(NodeError) {
         self.settings = settings
@@ -44,6 +50,17 @@ package final class GuestAccess: Sendable {
     package func reload() throws(NodeError) {
         let next = try GuestCredentials(settings)
         credentials.withLock { $0 = next }
+    }
+
+    /// Returns true if there has been a refusal, and the files may have changed since the last.
+    package func takeRefusal() -> Bool {
+        guard isRefused.exchange(false, ordering: .acquiring) else { return false }
+        let paths = [settings.passwordFile, settings.tls?.authorities, settings.tls?.certificate]
+        let stamps = paths.map { $0.flatMap(FileStamp.init) }
+        return refusedFiles.withLock { last in
+            defer { last = stamps }
+            return last != stamps
+        }
     }
 
     /// The expiry of `--client-cert`, in seconds since 1970.
@@ -66,6 +83,12 @@ package final class GuestAccess: Sendable {
     /// The welcomes of the links that are open.
     package var welcomes: [GuestWelcome] {
         links.withLock { $0.values.compactMap(\.open?.welcome) }
+    }
+
+    /// Returns the welcome of an open link to an address.
+    package func welcome(ofLinkTo address: NodeAddress) -> GuestWelcome? {
+        links.withLock { $0.values.compactMap(\.open) }.first { $0.target.address == address }?
+            .welcome
     }
 
     /// Returns the owners to which a link has been closed for `time`, with the addresses tried.

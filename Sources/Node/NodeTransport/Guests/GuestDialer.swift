@@ -62,6 +62,10 @@ package final class GuestDialer {
             Target(address: $0, name: $0.host)
         }
         targets = server == nil ? working + given : given
+        // A remembered member's certificate, too, may have only the cluster's name.
+        if let server, usesTLS, !access.settings.servers.contains(server) {
+            targets.append(Target(address: server, name: access.settings.servers[0].host))
+        }
     }
 
     deinit {
@@ -107,6 +111,7 @@ package final class GuestDialer {
         case (.greeting, TextLogin.demand):
             throw PeerFailure(mismatch: "it needs a login: give --account and --password-file")
         case (.loggingIn, _) where reply.hasPrefix("CLIENT_ERROR"):
+            noteRefusal()
             throw PeerFailure(mismatch: "it refuses the account or its password")
         case (_, "ERROR"): throw PeerFailure(mismatch: "it is not a Kiln node")
         case _ where reply.hasPrefix("CLIENT_ERROR kiln: unknown verb"):
@@ -137,12 +142,16 @@ package final class GuestDialer {
         isMisdirected = owner != nil && owner != welcome.node
         guard !isMisdirected else { throw PeerFailure("another node answers there") }
         (self.welcome, attempts, hasWorked) = (welcome, 0, true)
-        access.welcome.withLock { $0 = welcome }
+        // A search for the table may reach another cluster, with other rights.
+        if owner != nil || purpose == .commands { access.welcome.withLock { $0 = welcome } }
         access.links.withLock { links in
             links[key]?.open = (target, welcome)
             links[key]?.failures = [:]
         }
     }
+
+    /// Makes the guest check whether its password or certificates have been replaced.
+    func noteRefusal() { access.isRefused.store(true, ordering: .releasing) }
 
     /// Returns the likely cause of a connection that ends during the greeting.
     func explain(_ failure: PeerFailure) -> PeerFailure {

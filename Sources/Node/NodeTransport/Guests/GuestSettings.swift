@@ -1,4 +1,5 @@
 // The settings of a near node that connects to its cluster like a client.
+internal import Glibc
 public import Placement
 public import TLS
 internal import TextFiles
@@ -13,9 +14,26 @@ public struct GuestSettings: Equatable, Sendable {
     public var passwordFile: String?
     /// The certificates (`--ca-file`, `--client-cert`), or nil for plain connections.
     public var tls: TLSSettings?
+    /// The directory in which the guest remembers its cluster, if it has one.
+    public var stateDirectory: String?
 
     /// Creates the settings for a cluster without accounts or TLS.
     public init(servers: [NodeAddress]) { self.servers = servers }
+}
+
+/// The parts of a file's status that change when it is written, replaced or made readable.
+struct FileStamp: Equatable, Sendable {
+    private let numbers: [Int]
+
+    /// Follows links, by which Kubernetes replaces a Secret's files; nil if there is no file.
+    init?(path: String) {
+        var status = stat()
+        guard stat(path, &status) == 0 else { return nil }
+        numbers = [
+            Int(truncatingIfNeeded: status.st_ino), Int(status.st_size), status.st_ctim.tv_sec,
+            status.st_ctim.tv_nsec,
+        ]
+    }
 }
 
 /// The contents of the files that a guest's settings name.

@@ -410,6 +410,7 @@ open class PeerConnection {
         guard code == EPROTO, let stream = tls else {
             return PeerFailure(code: code)
         }
+        guest?.noteRefusal()
         return PeerFailure(
             mismatch: caller.tls?.explanation(of: stream.failure) ?? "TLS failed: \(stream.failure)"
         )

@@ -11,10 +11,12 @@ import Routing
 struct ClusterGuest {
     /// The number of guests in a run that has any.
     static let count = 2
+    /// A guest's `--servers`: two of its cluster, and by mistake one of another.
+    static let (ownServers, otherServer) = ([0, 1], 2)
 
     /// The ID of the current process.
     var id = NodeID(0)
-    var membership = GuestMembership()
+    var membership = GuestMembership(servers: ClusterGuest.ownServers.count + 1)
     /// The only keys that the guest may copy; its clients ask for all, as a faulty guest would.
     var prefix: [UInt8] = []
     /// True once the process has returned its leases.
@@ -27,7 +29,7 @@ struct ClusterGuest {
 
 extension WholeCluster {
     private static let guestTickInterval: Int64 = 100_000_000
-    /// The ID of the run's cluster, and of another one that sometimes answers in its place.
+    /// The ID of the run's cluster, and of another one that sometimes answers alone.
     private static let (ownCluster, otherCluster): (UInt64, UInt64) = (1, 2)
 
     mutating func addGuests() {
@@ -51,7 +53,7 @@ extension WholeCluster {
         let isClone = !isAtPeace && twin != nil && havoc.chance(permille: 150)
         if isClone { world.coverage.add(.guestsCloned) }
         node.guest?.id = twin.flatMap { isClone ? $0.id : nil } ?? NodeID(seeds.next())
-        node.guest?.membership = GuestMembership()
+        node.guest?.membership = ClusterGuest().membership
         node.guest?.isStopping = false
         let (bootID, now) = (node.machine.bootID, clock(of: node.index))
         let items = openItems(of: node, cluster: 0)
@@ -118,10 +120,15 @@ extension WholeCluster {
             try drop(link, loop)
             wake(loop.address, after: 1_000)
         case 45..<55 where process.table != nil:
+            let now = clock(of: node.index)
+            for server in ClusterGuest.ownServers {
+                node.guest?.membership.record(nil, from: server, at: now)
+            }
+            node.guest?.membership.record(
+                Self.otherCluster, from: ClusterGuest.otherServer, at: now)
             let verdict = node.guest?.membership.review(
-                epoch: .max, of: Self.otherCluster, leaseEnd: process.lease.end,
-                at: clock(of: node.index))
-            guard verdict == .install else { return }
+                epoch: .max, of: Self.otherCluster, leaseEnd: process.lease.end, at: now)
+            guard verdict != .ignore else { return }
             throw Finding("a guest uses one cluster", "\(node.name) accepts a second")
         case 55..<65: node.guest?.withholdsUntil = world.now + 1_500_000_000
         default: break
@@ -166,6 +173,9 @@ extension WholeCluster {
         throws(Finding)
     {
         let (newest, now) = (node.guest?.membership.epoch ?? 0, clock(of: node.index))
+        for server in ClusterGuest.ownServers where newest == 0 {
+            node.guest?.membership.record(Self.ownCluster, from: server, at: now)
+        }
         let verdict = node.guest?.membership.review(
             epoch: topology.epoch, of: Self.ownCluster, leaseEnd: process.lease.end, at: now)
         guard verdict == .install else { return }
