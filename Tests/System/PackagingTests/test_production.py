@@ -40,6 +40,7 @@ def test_a_session_survives_a_killed_node_in_the_default_setup(machines: Machine
     machines.run("systemctl is-enabled kiln", on="cache1")
     machines.run("systemctl is-enabled kiln-near", on="web1")
     machines.run("test ! -e /etc/kiln/cluster.key", on="web1")
+    machines.wait_for("near-cluster", "ls /var/lib/kiln", on="web1")
     machines.wait_for("it requires a login", "kiln get a --ca-file /etc/kiln/ca.pem", on="cache1")
     assert machines.run("cd /etc/kiln; stat -c %U:%a cluster.key users node.pem", on="cache1") == "kiln:600\n" * 3
 
@@ -124,3 +125,9 @@ def test_install_replaces_files_only_if_asked(machines: Machines) -> None:
     assert machines.run("cache1/install >/dev/null; cat /run/kiln.pid", on="cache1") == first
     machines.run("echo 'conn-limit = 600' >>cache1/kiln.conf; cache1/install --replace", on="cache1")
     assert machines.run("cat /run/kiln.pid", on="cache1") != first
+
+
+def test_install_fails_if_the_near_node_cannot_store_a_key(machines: Machines) -> None:
+    machines.run("kiln init cache1; scp -r kiln-cluster/app root@web1:")
+    done = machines.attempt("sed -i s/attempts=30/attempts=2/ app/install; app/install", on="web1")
+    assert done.returncode == 1 and "cannot store a key" in done.stdout and "is running" not in done.stdout, done.stdout

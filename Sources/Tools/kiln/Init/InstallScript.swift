@@ -107,8 +107,9 @@ enum InstallScript {
             if $changed && is_running; then action=restart; else action=start; fi
             systemctl --quiet enable $unit
             systemctl $action $unit || fail "$unit has not started: see \`journalctl -u $unit\`"
-            echo "$unit is running on $(uname -n), and starts at boot."
         }
+
+        report() { echo "$unit is running on $(uname -n), and starts at boot."; }
         """#
 
     private static let cacheNodeSteps = #"""
@@ -133,9 +134,25 @@ enum InstallScript {
         check_machine
         put_all
         start
+        report
         """#
 
     private static let nearNodeSteps = #"""
+        socket=/run/kiln/near.sock attempts=30
+
+        # Runs a command at the socket, without the variables of an administrator's shell.
+        ask() { env -i "$(command -v kiln)" "$@" --server $socket; }
+
+        # A near node also runs without its cluster, so only a request shows that it works.
+        check_request() {
+            for attempt in $(seq $attempts); do
+                if ask set "kiln-install:$attempt" ok --ttl 10 >/dev/null 2>&1; then return; fi
+                sleep 1
+            done
+            ask status >&2 || true
+            fail "$unit is installed and keeps trying, but it cannot store a key in the cluster"
+        }
+
         if [ "${1:-}" = --replace ]; then replace=true; shift; fi
         for user; do
             case $user in -*) fail "usage: install [--replace] [USER...]" ;; esac
@@ -145,6 +162,8 @@ enum InstallScript {
         put_all
         for user; do usermod -aG kiln-near "$user"; done
         start
-        echo "The group kiln-near may use /run/kiln/near.sock. Restart its new members' programs."
+        check_request
+        report
+        echo "The group kiln-near may use $socket. Restart its new members' programs."
         """#
 }
