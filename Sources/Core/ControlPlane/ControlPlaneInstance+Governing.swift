@@ -205,7 +205,7 @@ extension ControlPlaneInstance {
         let release = settings.release
         let hasRoles = state.topology?.hasBackupRoles == true
         return known.metadata.protocolVersion
-            < (hasRoles ? release.backupRolesVersion : release.oldestVersion)
+            < max(release.oldestVersion, hasRoles ? release.backupRolesVersion : 0)
     }
 
     /// Returns true if every member's release has the feature of a protocol version.

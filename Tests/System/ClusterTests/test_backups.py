@@ -341,7 +341,7 @@ def test_a_restart_into_a_release_that_is_too_old_is_refused(tmp_path):
         assert backup(node, "session:*", "--wait").returncode == 0
         fill(node, SESSIONS)
         node.install(previous)
-        assert "is older than 0.3.0" in refusal(node)
+        assert "is older than 0.4.0" in refusal(node)
         assert missing(node, SESSIONS) == []
 
 
@@ -354,5 +354,5 @@ def test_a_restart_from_a_release_that_is_too_old_is_refused(tmp_path):
         node = cluster.nodes[1]
         fill(node, SESSIONS)
         node.install(heir)
-        assert "upgrade the whole cluster to Kiln 0.3.0 first" in refusal(node)
+        assert "upgrade the whole cluster to Kiln 0.4.0 first" in refusal(node)
         assert missing(node, SESSIONS) == []

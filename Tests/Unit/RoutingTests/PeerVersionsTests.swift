@@ -17,7 +17,7 @@ private let (latest, next) = (PeerVersions.latest, PeerVersions.latest + 1)
         arguments: [
             // The peer's lowest and highest version (0 from the earliest nodes), and the negotiated
             // one.
-            (4, 18, 18), (4, next, latest), (4, 17, nil), (4, 0, nil), (next, next, nil),
+            (4, 20, 20), (4, next, latest), (4, 18, nil), (4, 0, nil), (next, next, nil),
         ] as [(UInt16, UInt16, UInt16?)])
     func common(oldest: UInt16, newest: UInt16, spoken: UInt16?) {
         #expect(PeerVersions.common(with: hello(oldest, newest)) == spoken)
@@ -28,8 +28,8 @@ private let (latest, next) = (PeerVersions.latest, PeerVersions.latest + 1)
         #expect(
             PeerVersions.objection(to: hello(next, next + 1))
                 == "it supports versions \(next) to \(next + 1) of the peer protocol,"
-                + " but this node supports versions 18 to \(latest)")
+                + " but this node supports versions 20 to \(latest)")
         #expect(PeerVersions.objection(to: hello(3, 0)).hasPrefix("it supports version 3 of"))
-        #expect(PeerVersions.objection(to: hello(4, 14)).hasSuffix("to Kiln 0.3.0 first"))
+        #expect(PeerVersions.objection(to: hello(4, 14)).hasSuffix("to Kiln 0.4.0 first"))
     }
 }

@@ -10,9 +10,9 @@ public enum PeerVersions {
     /// The oldest version that this release supports.
     ///
     /// A release that adds a version raises it to the newest one of the previous release.
-    public static let oldest: UInt16 = 18
+    public static let oldest: UInt16 = 20
     /// The release that introduced ``oldest``, and that still serves with the ones before it.
-    public static let oldestRelease = "0.3.0"
+    public static let oldestRelease = "0.4.0"
     /// The version with backup roles in the table, counts of backups, and receipts of writes.
     public static let lastingBackups: UInt16 = 19
     /// The version with links from guests, and their messages.
