@@ -201,6 +201,7 @@ public struct ClusterRouter: ~Copyable {
         if !precautions.isEmpty { finishBackupTurn() }
         copies.renewLeases(&forwarder, &responder.effects)
         if responder.waits.parked.reasons[.owner] { outages.resend(&forwarder, &responder) }
+        if !responder.postponed.isEmpty { forwarder.sendPostponed(&responder) }
         if outages.isBusy(responder) { outages.step(&forwarder, &responder) }
         if forwarder.faults.hasSlowReplies { forwarder.continueSlowReplies(&responder) }
         responder.readWindow.finishTurn(
@@ -227,6 +228,9 @@ public struct ClusterRouter: ~Copyable {
         // Wake up soon to retry, because a routing table change usually completes quickly.
         if responder.waits.parked.reasons[.owner] { next = min(next, now + .milliseconds(3)) }
         if forwarder.faults.isWatching { next = min(next, now + LinkWatch.checkInterval) }
+        if !responder.postponed.isEmpty, responder.postponed.isDue(responder.replies.connections) {
+            return now
+        }
         if fills.isBusy { next = min(next, fills.nextDeadline(after: now)) }
         if deferred.isWaiting { next = min(next, deferred.nextDeadline) }
         if handOffs.isActive { next = min(next, handOffs.nextDeadline(after: now)) }

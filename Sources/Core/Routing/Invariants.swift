@@ -113,6 +113,7 @@ extension Forwarder {
             }
         }
         for command in responder.waits.parked.all { claims.add(command.request) }
+        for read in responder.postponed.lists.joined() { claims.add(read.request) }
         claims.sort()
         for queue in responder.replies.connections.queues {
             let broken = queue.pointee.brokenInvariant ?? claims.objection(to: queue.pointee)

@@ -393,6 +393,9 @@ public enum CacheNodeMain {
     /// The file descriptors reserved for the node itself, and for each event loop's peer links.
     private static let (ownDescriptors, linkDescriptors) = (64, 32)
 
+    /// The most clients of a near node without `-c`, so that a leak of connections has an end.
+    private static let nearConnectionLimit = 65_536
+
     /// Returns the number of file descriptors that clients may not use, so that peers and the admin
     /// pages can always connect.
     static func reservedDescriptors(_ configuration: NodeConfiguration) -> Int {
@@ -420,7 +423,12 @@ public enum CacheNodeMain {
         guard allowed >= 2 * reserved || allowed >= needed - greetings else {
             throw .tooFewDescriptors(needed: needed - greetings, allowed: allowed)
         }
-        return min(configuration.connectionLimit, allowed - reserved)
+        let free = allowed - reserved
+        guard configuration.followsDescriptorLimit else {
+            return min(configuration.connectionLimit, free)
+        }
+        // A quarter remains for the links of a large cluster, and for locks.
+        return min(free, nearConnectionLimit, max(configuration.connectionLimit, free / 4 * 3))
     }
 
     /// Warns if the limit on open files allows fewer clients than `-c`.

@@ -21,6 +21,8 @@ public final class LogVerbosity: Sendable {
 /// The settings that a reload can change, stored as atomics that the loops read on demand.
 final class LiveSettings: Sendable {
     let connectionLimit = Atomic(0)
+    /// The item size limit that a guest has learned from its owners, in bytes.
+    let ownersItemSizeLimit = Atomic(Int.max)
     let idleTimeoutSeconds = Atomic(0)
     let allowsShutdown = Atomic(false)
     let dumpEnabled = Atomic(false)

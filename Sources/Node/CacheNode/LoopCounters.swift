@@ -99,6 +99,11 @@ enum LoopCounter: Int, CaseIterable {
     case holderAnswered, holderRefused, holderSilent
     /// Clients' keys that no node could serve, that no owner took, and that got no reply.
     case ownerlessKeys, refusedKeys, unansweredKeys
+    /// A near node's commands that no copy answered, by their `CommandOutcome`.
+    case sentGetHits, sentGetMisses, sentSets, sentTooLarge, sentNoMemory
+    case sentCASHits, sentCASMisses, sentCASBadValues
+    case sentTouchHits, sentTouchMisses, sentOtherTouches, sentDeleteHits, sentDeleteMisses
+    case sentIncrementHits, sentIncrementMisses, sentDecrementHits, sentDecrementMisses
     /// The highest CPU time of a storage command that grew an index, in nanoseconds.
     case indexGrowthPause
 }

@@ -47,13 +47,21 @@ public struct NodeConfiguration: Equatable, Sendable {
     /// Memory for items, index and connection buffers, in bytes (`-m`, given in MiB).
     public var memoryLimitBytes = 64 << 20
     /// The maximum number of client connections (`-c`).
-    public var connectionLimit = 1024
+    public var connectionLimit: Int {
+        get { givenConnectionLimit ?? 1024 }
+        set { givenConnectionLimit = newValue }
+    }
+    private var givenConnectionLimit: Int?
     /// The maximum connections per client address (`--conns-per-address`); 0 means unlimited.
     public var connectionsPerAddress = 0
     /// The number of event loops (`-t`); by default one per CPU core, up to 4.
     public var threads: Int
     /// Largest value that is stored, in bytes (`-I`).
-    public var itemSizeLimitBytes = 1 << 20
+    public var itemSizeLimitBytes: Int {
+        get { givenItemSizeLimitBytes ?? 1 << 20 }
+        set { givenItemSizeLimitBytes = newValue }
+    }
+    private var givenItemSizeLimitBytes: Int?
     /// The log's verbosity (`-v`, `-vv`, `-vvv`): 0 through 3.
     public var verbosity = 0
     /// Connections the kernel queues before they are accepted (`-b`).
@@ -191,6 +199,10 @@ public struct NodeConfiguration: Equatable, Sendable {
 
     /// True for a near node, which owns no keys and serves local clients over a Unix socket.
     var isNear: Bool { cluster?.weight == 0 && unixSocketPath != nil }
+    /// True for a near node without `-I`, which takes the values that their owners take.
+    var followsItemSizeLimit: Bool { isNear && givenItemSizeLimitBytes == nil }
+    /// True for a near node without `-c`, which takes the clients that it has descriptors for.
+    var followsDescriptorLimit: Bool { isNear && givenConnectionLimit == nil }
     /// True if every user of this machine may administer.
     ///
     /// By default that is not so on a node of weight 0, which runs next to applications.
@@ -256,6 +268,14 @@ public struct NodeConfiguration: Equatable, Sendable {
 }
 
 extension NodeConfiguration {
+    /// The size of the largest value that the node can ever accept from a client, in bytes.
+    ///
+    /// A near node only passes values on, so without `-I` it leaves the limit to their owners.
+    var highestItemSizeLimit: Int {
+        guard followsItemSizeLimit else { return itemSizeLimitBytes }
+        return min(Self.sharedItemSizeLimitBytes, memoryLimitBytes / Self.itemShareOfMemory)
+    }
+
     /// The maximum size of a peer's request in bytes: the largest value plus the longest line.
     var requestLimitBytes: Int { itemSizeLimitBytes + HandOffSource.messageLimit }
 

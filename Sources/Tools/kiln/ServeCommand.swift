@@ -164,13 +164,17 @@ struct LimitOptions: ParsableArguments {
     @Option(
         name: [.customShort("I"), .customLong("max-item-size")],
         help: ArgumentHelp(
-            "Maximum value size; the suffixes k and m mean KiB and MiB. (default: 1m)",
+            "Maximum value size; the suffixes k and m mean KiB and MiB. (default: 1m; on a near"
+                + " node, the cluster's)",
             valueName: "size"))
     var itemSize: ByteSize?
 
     @Option(
         name: [.customShort("c"), .customLong("conn-limit")],
-        help: "Maximum number of client connections. (default: 1024)")
+        help: """
+            Maximum number of client connections. (default: 1024; on a near node, up to 65536 \
+            as the limit on open files allows)
+            """)
     var connections: Int?
 
     @Option(

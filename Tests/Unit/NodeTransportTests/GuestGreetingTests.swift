@@ -22,7 +22,7 @@ import Testing
         let schema = try SchemaCheck("guest.proto")
         let welcome = GuestWelcome(
             cluster: 1, node: NodeID(2), rights: 200, prefix: [97], refusesFlushes: true,
-            redactsKeys: true)
+            redactsKeys: true, itemSizeLimit: 8 << 20)
         let bytes = try schema.pass(welcome.protobuf, as: "GuestWelcome")
         #expect(try GuestWelcome(protobuf: bytes) == welcome)
         #expect(schema.unmet.isEmpty)

@@ -46,6 +46,8 @@ public struct ServeGate: Sendable {
         case unconfirmed
         /// The request repeats a write, and this node cannot tell what became of the first attempt.
         case inDoubt
+        /// The reply is larger than the read allows; its size precedes the request's text.
+        case tooLarge = 32
     }
 
     /// The routing table.

@@ -65,6 +65,7 @@ extension ClusterRouter {
         if let grant = grant.take() {
             let number = queue(of: &connection)
             let request = request(of: number)?.identifier
+            if request != nil { served?.hasWonFill = true }
             fills.bind(grant, to: number, request: request, in: &shard, responder)
         }
         if let bytes = needs.throttledBytes.take() {

@@ -162,6 +162,7 @@ extension ClusterRouter {
         _ command: KeyedCommand, _ reason: ServeGate.Refusal, _ connection: inout RoutedConnection,
         _ reply: inout ReplyBuffer
     ) -> Dispatch {
+        if !connection.isPeer { responder.tally.count(command.described.verb) }
         if connection.isPeer {
             // In a multi-key read, the refused key is a miss and the others are still answered.
             if !command.isPart { served?.refusal = reason }

@@ -199,6 +199,7 @@ extension ClusterRouter {
         deletion.isBackedUp = isBackedUp(key)
         let place = place(key, hash, isRead: false, isPeer: connection.isPeer)
         guard case .here(let notBefore) = place else {
+            if !connection.isPeer { responder.tally.add(.tooLarge) }
             // With soft answers, the deletion is owed if the key has no owner now.
             guard replaces, !connection.isPeer, place.isElsewhere || forwarder.faults.answersSoftly,
                 case .member(let owner, _) = chooseRoute(

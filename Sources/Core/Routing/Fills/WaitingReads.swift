@@ -58,6 +58,7 @@ struct WaitingReads: Sendable {
         _ connection: ConnectionNumber, with reply: [UInt8], _ responder: inout Responder
     ) {
         guard let read = reads.removeValue(forKey: connection) else { return }
+        responder.tally.add(.getMiss)
         responder.replies.complete(read.slot, of: connection, with: reply)
     }
 

@@ -65,6 +65,10 @@ extension Forwarder {
         _ request: PendingRequest, _ payload: UnsafeRawBufferPointer, _ epoch: UInt64,
         _ link: Int, _ responder: inout Responder
     ) {
+        if payload.first == ServeGate.Refusal.tooLarge.rawValue {
+            let details = UnsafeRawBufferPointer(rebasing: payload.dropFirst())
+            return postpone(refused: request, details, &responder)
+        }
         if request.isToHolder, let holder = links[link]?.pointee.member.id {
             refusals.note(request.hash.value, by: holder, at: now)
         }

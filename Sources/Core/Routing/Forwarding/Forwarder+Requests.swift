@@ -38,7 +38,7 @@ extension Forwarder {
     /// Passes a request whose reply slot is already reserved to a member's link.
     ///
     /// `member` can be this node, if it owns the key but may not serve it yet. In that case the
-    /// request is queued for a retry.
+    /// request is queued for a retry. A read also comes here if its client has a backlog.
     @inline(__always)
     mutating func assign(
         _ request: PendingRequest, _ text: UnsafeRawBufferPointer, to member: Int,
@@ -46,6 +46,9 @@ extension Forwarder {
     ) {
         if let link = links.number(at: member) {
             guard offer(request, text, to: link, &responder) else { return }
+        } else if request.isUnordered, queue.pointee.byteCount >= ReplyQueue.byteLimit {
+            postpone(
+                request, Array(text), bytes: request.readKeys * ReplyQueue.byteLimit, &responder)
         } else if !keepForRetry(request, Array(text), epoch: 0, &responder) {
             return responder.fail(request, isKnown: true)
         }
@@ -130,7 +133,7 @@ extension Forwarder {
             if link.pointee.takesRequests,
                 let open = link.pointee.state.open
             {
-                issue(request, text, over: link, open)
+                issue(request, text, over: link, open, allowance: responder.allowance(for: request))
                 return true
             }
             if park(request, text, on: number, &responder) { return true }
@@ -161,7 +164,8 @@ extension Forwarder {
     /// Puts a request in flight on an open link, and keeps its text if it may be needed again.
     mutating func issue(
         _ request: PendingRequest, _ text: UnsafeRawBufferPointer,
-        over link: UnsafeMutablePointer<Link>, _ open: UnsafeMutablePointer<OpenLink>
+        over link: UnsafeMutablePointer<Link>, _ open: UnsafeMutablePointer<OpenLink>,
+        allowance: UInt64 = 0
     ) {
         var request = request
         var latest = request.deadline - PendingRequest.turnMargin
@@ -177,7 +181,8 @@ extension Forwarder {
         links.activate(link)
         let isLarge = text.count >= SendBuffer.largeBytes
         appendFrame(
-            request, text, isLarge: isLarge, by: latest, over: open, &link.pointee.output.bytes)
+            request, text, isLarge: isLarge, by: latest, allowance: allowance, over: open,
+            &link.pointee.output.bytes)
         if isLarge { link.pointee.output.append(large: text) }
     }
 
@@ -185,12 +190,12 @@ extension Forwarder {
     @inline(__always)
     private mutating func appendFrame(
         _ request: PendingRequest, _ text: UnsafeRawBufferPointer, isLarge: Bool,
-        by latest: Instant,
+        by latest: Instant, allowance: UInt64,
         over link: UnsafeMutablePointer<OpenLink>, _ output: inout ByteWriter
     ) {
         if request.attempts > 0 { sentCounts.again += 1 } else { sentCounts.first += 1 }
         let start = output.count
-        let identifier = link.pointee.add(request)
+        let identifier = link.pointee.add(request) | allowance
         let header = PeerFrame(
             request.isToBackup ? .backupRead : request.isUnordered ? .unorderedRead : .request,
             payloadCount: text.count,

@@ -131,7 +131,8 @@ struct OpenLink: ~Copyable {
     }
 
     /// Removes and returns the request with this number, if it is still in flight.
-    mutating func take(_ number: UInt64) -> PendingRequest? {
+    mutating func take(_ identifier: UInt64) -> PendingRequest? {
+        let number = ReplyAllowance.number(in: identifier)
         guard number >= oldest && number < next else {
             guard let place = straggler(number) else { return nil }
             return takeStraggler(at: place)
@@ -207,7 +208,8 @@ struct OpenLink: ~Copyable {
     }
 
     /// Returns the request with this number, if it is still in flight.
-    func request(_ number: UInt64) -> PendingRequest? {
+    func request(_ identifier: UInt64) -> PendingRequest? {
+        let number = ReplyAllowance.number(in: identifier)
         guard number >= oldest && number < next else {
             return straggler(number).flatMap { stragglers[$0].request }
         }
@@ -264,7 +266,8 @@ struct OpenLink: ~Copyable {
             frame.connection == queue.number, frame.isToHolder == isToHolder,
             queue.isLast(frame.slot),
             // The output may have been cleared and refilled since the frame was recorded.
-            PeerFrame.identifier(in: output, at: frame.start) == next &- 1
+            ReplyAllowance.number(in: PeerFrame.identifier(in: output, at: frame.start)) == next
+                &- 1
         else { return false }
         let place = place(of: next &- 1)
         // Update in place: a request is large, and would otherwise be copied for each read.

@@ -67,7 +67,7 @@ public struct PeerFrame: Equatable, Sendable {
     ///
     /// It takes the place of ``version`` on the wire, and needs ``PeerVersions/holderDirectory``.
     public var noteCount = 0
-    /// The request number.
+    /// The request number; the top byte of a read's is its ``ReplyAllowance``.
     public var identifier: UInt64
     /// The epoch of the sender's routing table.
     public var epoch: UInt64

@@ -1,6 +1,14 @@
 // Splits another node's reply into the hits for each key.
 
 extension PeerReply {
+    /// The number of hits in the reply to one or more retrievals, up to any malformed part.
+    var valueCount: Int {
+        guard let start = bytes.baseAddress else { return 0 }
+        var (reader, count) = (HitReader(start, bytes), 0)
+        while reader.skipHit() { count &+= 1 }
+        return count
+    }
+
     /// Iterates over the hits in an owner's reply, matching them to the requested keys.
     ///
     /// Keys are compared eight bytes at a time.
@@ -32,6 +40,27 @@ extension PeerReply {
             let start = hit
             for _ in 0..<count { skipKey() }
             return UnsafeRawBufferPointer(start: start, count: hit - start)
+        }
+
+        /// Consumes the next hit whatever its key, and returns false if there is none.
+        mutating func skipHit() -> Bool {
+            let endBytes = 5
+            while hit < end, hit.load(as: UInt8.self) == UInt8(ascii: "E") { hit += endBytes }
+            var next = hit + Self.headBytes
+            // A key is followed by at least eight bytes: ` 0 0\r\n\r\n`.
+            while next + 8 <= end {
+                let blank = UInt64(littleEndian: next.loadUnaligned(as: UInt64.self)) ^ Self.spaces
+                let found = (blank &- Self.ones) & ~blank & Self.highBits
+                if found != 0 {
+                    guard let after = endOfHit(next + found.trailingZeroBitCount >> 3 + 1) else {
+                        break
+                    }
+                    hit = after
+                    return true
+                }
+                next += 8
+            }
+            return false
         }
 
         private mutating func skipKey() {

@@ -33,6 +33,8 @@ public struct ServedRequest: Sendable {
     var refusal: ServeGate.Refusal?
     /// True if the request waits for an invalidation and is answered afterwards.
     var isDeferred = false
+    /// True if a read has won a fill lease, so that its reply must not be discarded.
+    var hasWonFill = false
     /// The offset of the reply frame in the buffer's bytes.
     ///
     /// `composed` is the same position, but also counts earlier values that the buffer only
@@ -94,6 +96,18 @@ public struct ServedRequest: Sendable {
     ) -> (isAnswered: Bool, pins: [Splice]) {
         if isDeferred { return (false, reply.truncate(to: start)) }
         let count = reply.count - composed - PeerFrame.headerBytes
+        if isUnordered, ReplyAllowance.isExceeded(by: count, in: identifier), refusal == nil,
+            !hasWonFill
+        {
+            let pins = reply.truncate(to: start)
+            let details = withUnsafeBytes(of: UInt32(clamping: count).littleEndian) {
+                Array($0) + text
+            }
+            details.withUnsafeBytes {
+                Self.refuse(identifier, .tooLarge, $0, epoch: epoch, at: now, into: &reply.bytes)
+            }
+            return (false, pins)
+        }
         if let refusal = refusal ?? Self.objection(to: count, text, isUnordered: isUnordered) {
             let pins = reply.truncate(to: start)
             Self.refuse(identifier, refusal, text, epoch: epoch, at: now, into: &reply.bytes)

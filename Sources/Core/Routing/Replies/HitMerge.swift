@@ -87,6 +87,7 @@ final class HitMerge {
         /// It is empty if the request failed, or if this reply arrived last and so was not
         /// buffered.
         var hits = 0..<0
+        var hasArrived = false
     }
 
     /// The number of owners that have not replied yet.
@@ -128,6 +129,7 @@ final class HitMerge {
         let start = kept.count
         kept.append(contentsOf: hits)
         parts[part].hits = start..<kept.count
+        parts[part].hasArrived = true
         return false
     }
 
@@ -190,5 +192,52 @@ final class HitMerge {
             used += bytes.count
         }
         return used
+    }
+}
+
+// MARK: Pieces
+
+// A ``SplitReply`` has a piece for each remote key, and one for each run of local hits.
+
+extension HitMerge {
+    /// The part that supplies each piece.
+    private var sources: [Int] {
+        runs.flatMap {
+            repeatElement($0.part, count: $0.part == GatheredOrder.ownHits ? 1 : $0.count)
+        }
+    }
+
+    var pieceCount: Int { sources.count }
+
+    /// Returns the indices of a part's pieces.
+    func places(of part: Int) -> [Int] {
+        sources.enumerated().filter { $0.element == part }.map(\.offset)
+    }
+
+    /// Passes each buffered piece to `store` with its index, and frees the buffer.
+    func takePieces(_ store: (Int, UnsafeRawBufferPointer) -> Void) {
+        keys.append(contentsOf: repeatElement(UInt8(ascii: " "), count: Self.padding))
+        exchange(&kept, with: []).withUnsafeBytes { kept in
+            var start = 0
+            let own = runs.filter { $0.part == GatheredOrder.ownHits }
+            for (place, run) in zip(places(of: GatheredOrder.ownHits), own) {
+                store(place, UnsafeRawBufferPointer(rebasing: kept[start..<start + run.count]))
+                start += run.count
+            }
+            for (number, part) in parts.enumerated() where part.hasArrived {
+                split(number, UnsafeRawBufferPointer(rebasing: kept[part.hits]), store)
+            }
+        }
+    }
+
+    /// Passes each piece in a part's hits to `store`; call ``takePieces(_:)`` first.
+    func split(
+        _ part: Int, _ hits: UnsafeRawBufferPointer, _ store: (Int, UnsafeRawBufferPointer) -> Void
+    ) {
+        keys.withUnsafeBytes { keys in
+            guard let first = keys.baseAddress else { return }
+            var reader = PeerReply.HitReader(first + parts[part].keys, hits)
+            for place in places(of: part) { store(place, reader.take(1)) }
+        }
     }
 }

@@ -27,6 +27,10 @@ public struct ReplyOrder: ~Copyable {
     @inlinable
     public static var replyLimit: Int { 256 << 20 }
 
+    /// The size of a client's unread replies from which it gets no more values.
+    @inlinable
+    public static var backlogBytes: Int { 1 << 20 }
+
     /// The number of reads that a connection may have in flight before any reply size is known.
     @inlinable
     public static var firstReads: Int { 32 }

@@ -15,6 +15,8 @@ struct ReplyQueue: ~Copyable {
             case awaited
             /// The reply is being merged from several nodes.
             case merged(HitMerge)
+            /// The reply is too large to buffer, and leaves in pieces.
+            case split(SplitReply)
             /// The reply is complete, but earlier replies are not.
             case ready([UInt8])
             case sent
@@ -33,7 +35,7 @@ struct ReplyQueue: ~Copyable {
     /// The target for the total size of their replies.
     private static let expectedBytes = 4 << 20
     /// The number of buffered bytes at which the connection stops executing commands.
-    static let byteLimit = 1 << 20
+    static let byteLimit = ReplyOrder.backlogBytes
     /// The maximum number of bytes passed to the event loop at a time.
     ///
     /// This limits the memory that the loop uses for a client that does not read its replies.
@@ -216,7 +218,7 @@ struct ReplyQueue: ~Copyable {
     /// last.
     mutating func complete(_ number: Int, part: Int, with hits: UnsafeRawBufferPointer) {
         guard case .merged(let merge) = slots[position(of: number)].reply else {
-            preconditionFailure("reply \(number) is not merged")
+            return completePieces(number, part: part, with: hits)
         }
         let before = merge.keptBytes
         guard merge.complete(part, hits) else { return keptBytes += merge.keptBytes - before }
@@ -292,7 +294,11 @@ struct ReplyQueue: ~Copyable {
             output.append(unsafe: UnsafeRawBufferPointer(rebasing: $0[handed..<end]))
         }
         handed = end
-        guard handed == readyBytes.count else { return }
+        guard handed == readyBytes.count else {
+            // New replies may keep a slow client's buffer from ever becoming empty.
+            if 2 * handed >= readyBytes.count { readyBytes.removeFirst(exchange(&handed, with: 0)) }
+            return
+        }
         readyBytes.removeAll(keepingCapacity: readyBytes.capacity <= Self.busyCapacity)
         handed = 0
     }
@@ -307,6 +313,47 @@ struct ReplyQueue: ~Copyable {
         handed = 0
         slots = []
         head = 0
+    }
+
+    // MARK: Replies in pieces
+
+    /// Lets the reply to a part of a retrieval arrive key by key, and returns each key's new part.
+    mutating func split(_ request: PendingRequest) -> [Int32] {
+        let position = position(of: request.slot)
+        let split: SplitReply
+        switch slots[position].reply {
+        case .split(let known): split = known
+        case .merged(let merge):
+            keptBytes -= merge.keptBytes
+            split = SplitReply(merge)
+            keptBytes += split.keptBytes
+        default: split = SplitReply(keyCount: Int(request.keyCount))
+        }
+        slots[position].reply = .split(split)
+        return split.places(of: Int(request.part)).map { Int32(SplitReply.firstPart + $0) }
+    }
+
+    @inline(never)
+    private mutating func completePieces(
+        _ number: Int, part: Int, with hits: UnsafeRawBufferPointer
+    ) {
+        guard case .split(let split) = slots[position(of: number)].reply else {
+            preconditionFailure("reply \(number) has no parts")
+        }
+        keptBytes -= split.keptBytes
+        split.complete(part, hits)
+        guard !split.isComplete else { return complete(number) { split.takeArrived(into: &$0) } }
+        if number == headNumber && number <= lastNumber { split.takeArrived(into: &readyBytes) }
+        keptBytes += split.keptBytes
+    }
+
+    /// Returns true if a request's reply is the next one due, and the client is about to need it.
+    func awaitsNext(_ request: PendingRequest) -> Bool {
+        guard request.slot == headNumber, readyBytes.count - handed <= Self.byteLimit else {
+            return false
+        }
+        guard case .split(let split) = slots[head].reply else { return true }
+        return SplitReply.firstPart + split.firstMissing == request.part
     }
 
     // MARK: Slow replies
@@ -396,7 +443,7 @@ extension ReplyQueue {
     var awaitedNumbers: [Int] {
         numbers { reply in
             switch reply {
-            case .awaited, .merged: true
+            case .awaited, .merged, .split: true
             case .reserved, .ready, .sent: false
             }
         }
@@ -430,6 +477,7 @@ extension ReplyQueue {
             further += slot.keyCount - 1
             switch slot.reply {
             case .merged(let merge): bytes += merge.keptBytes
+            case .split(let split): bytes += split.keptBytes
             case .ready(let reply): bytes += reply.count
             case .reserved, .awaited: break
             case .sent: return "a reply was sent before an earlier, pending reply"

@@ -18,6 +18,7 @@ extension Responder {
         // misses.
         var bytes = request.isPart ? PeerReply(payload).hits : payload
         if request.failure == .silent { bytes = UnsafeRawBufferPointer(start: nil, count: 0) }
+        tally.count(request, PeerReply(bytes))
         if request.verb.mayReturnValue {
             queue.pointee.fit(bytes.count, request.readKeys)
             readWindow.recordReplies(bytes.count, count: request.readKeys)
@@ -66,6 +67,7 @@ extension Responder {
     mutating func answerFailure(_ request: PendingRequest, isKnown: Bool) {
         guard let queue = replies.connections.find(request.connection) else { return }
         replies.markDirty(queue)
+        tally.count(request)
         if request.failure == .close { replies.cut(queue, behind: request.slot) }
         guard request.part == PendingRequest.noPart else {
             let none = UnsafeRawBufferPointer(start: nil, count: 0)

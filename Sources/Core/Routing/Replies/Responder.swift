@@ -15,6 +15,10 @@ public struct Responder: ~Copyable {
     var waits = Waits()
     /// The limit on the replies that are awaited, and the clients that wait for room in it.
     var readWindow = ReadWindow()
+    /// The reads whose replies are too large to be awaited at once.
+    var postponed = PostponedReads()
+    /// On a near node, the outcomes of its clients' commands.
+    var tally = CommandTally()
     /// The effects for the event loop to carry out, in order.
     @usableFromInline var effects: [RouterEffect] = []
     /// The number of those effects that the loop has taken.

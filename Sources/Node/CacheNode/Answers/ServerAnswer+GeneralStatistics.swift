@@ -12,7 +12,7 @@ internal import Synchronization
 
 extension ServerAnswer {
     mutating func appendGeneralStatistics() {
-        let totals = shared.totals
+        let totals = shared.totals.withForwardedCommands
         var lines = StatisticLines(totals, named: \.name)
         appendProcess()
         appendClients(totals, &lines)

@@ -122,7 +122,8 @@ extension ServerAnswer {
             "auth_enabled_sasl",
             flag: settings.authFile != nil && settings.clientProtocol != .ascii)
         text.appendStatistic("auth_enabled_ascii", text: settings.authFile ?? "no")
-        text.appendStatistic("item_size_max", settings.itemSizeLimitBytes)
+        let owners = shared.live.ownersItemSizeLimit.load(ordering: .relaxed)
+        text.appendStatistic("item_size_max", min(owners, settings.highestItemSizeLimit))
         // Kiln always rejects a connection over the limit at once, like `maxconns_fast`.
         text.appendStatistic("maxconns_fast", flag: true)
         text.appendStatistic("hashpower_init", 0)

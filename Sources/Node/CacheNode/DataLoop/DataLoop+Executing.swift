@@ -56,6 +56,7 @@ extension DataLoop {
         if router.served == nil {
             sendGathered()
             clients.deliver(&router)
+            postponeLocalReads(after: entry, connection)
         } else if connection.pointee.guest != nil, router.limitServed(clients.reply) {
             batch.skipRequest(from: entry - batch.entries + 1)
         }

@@ -89,7 +89,7 @@ extension DataLoop {
     ) {
         let (verb, key, before) = (entry.pointee.verb, step.key.bytes, clients.reply.count)
         let command = KeyedCommand(form(of: step, entry), key: key, hash: entry.pointee.hash)
-        let isNearRead = sharesMemory && command.isAnsweredByCopy
+        let isNearRead = sharesMemory && command.isAnsweredByCopy && !hasBacklog(connection)
         let region = isNearRead ? clients.provideRegion(for: connection) : nil
         let fillMilliseconds = hasFillRules ? fillMilliseconds(of: step, entry) : nil
         let outcome = router.dispatch(

@@ -45,7 +45,7 @@ struct DataLoop: ~Copyable {
     /// This loop's own copies of the pointers used to prefetch from each shard's index.
     let probes: UnsafeMutablePointer<IndexProbe>
     let counters: LoopCounters
-    let parser: RequestParser
+    var parser: RequestParser
 
     /// Executes or forwards commands, and keeps each connection's replies in order.
     var router: ClusterRouter
@@ -96,7 +96,7 @@ struct DataLoop: ~Copyable {
         probes.initialize(from: shards.probes, count: shards.count)
         counters = shared.counters[number]
         parser = RequestParser(
-            limits: ProtocolLimits(valueBytes: shared.configuration.itemSizeLimitBytes))
+            limits: ProtocolLimits(valueBytes: shared.configuration.highestItemSizeLimit))
         host = LoopHost(shared, loop: number, parser.forNodes)
         router = ClusterRouter(
             host, id: shared.cluster?.member.id ?? NodeID(0), bootID: shared.cluster?.bootID ?? 0,
@@ -109,6 +109,7 @@ struct DataLoop: ~Copyable {
         sampling = LoopSampling(shared, loop: number, at: clients.now.instant)
         acceptor = Acceptor(shared, epoll: epoll)
         stalls = StallWatch(at: clients.now.instant)
+        if traffic.countsCommands { router.countCommands() }
         router.sizeReadWindow(memoryBytes: clients.memory.share)
         router.sendLargeReplies { [counters] bytes, client in
             let count = ConnectionPointer(bitPattern: client)?.pointee.sendAtOnce(bytes) ?? 0
@@ -281,7 +282,8 @@ struct DataLoop: ~Copyable {
             return handle(connection, events)
         }
         if data >= Self.firstLink {
-            return traffic.handleLink(Int(data - Self.firstLink), events, &clients, &router)
+            traffic.handleLink(Int(data - Self.firstLink), events, &clients, &router)
+            return parser.limits.valueBytes = traffic.itemSizeLimit
         }
         guard data != 0 else { return readInbox() }
         checkForStall(at: shared.clock.now)

@@ -130,6 +130,7 @@ extension NodeShared {
         welcome.prefix = account?.prefix ?? []
         welcome.refusesFlushes = !cluster.restrictions.allowsFlushes
         welcome.redactsKeys = !cluster.restrictions.showsKeys
+        welcome.itemSizeLimit = configuration.itemSizeLimitBytes
         return welcome
     }
 }

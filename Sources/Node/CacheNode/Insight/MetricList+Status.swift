@@ -5,7 +5,8 @@ internal import Primitives
 extension MetricList {
     mutating func addStatus(_ shared: NodeShared) {
         let facts = StatusFacts(shared, nil)
-        let topics = [("serving", facts.serving), ("resilience", facts.resilience)]
+        let serving = facts.guestCheck.map { [$0] } ?? facts.serving
+        let topics = [("serving", serving), ("resilience", facts.resilience)]
         add(
             "kiln_status_level",
             "The verdict of kiln status on what this node sees: 0 ok, 1 warning, 2 critical.",

@@ -6,6 +6,7 @@ internal import NodeTransport
 internal import Placement
 internal import Primitives
 internal import Routing
+internal import Synchronization
 
 extension PeerTraffic {
     private static let receiveBytes = 64 << 10
@@ -70,9 +71,28 @@ extension PeerTraffic {
             let way = link.tls == nil ? "" : ", over TLS"
             shared.logger.info("peer \(link.name) reached, protocol \(version)\(way)")
         }
+        if link.guest != nil { adoptItemSizeLimit() }
         router.linkOpened(
             link.slot, clock: welcome.deadline, heardAt: heardAt)
         carryOut(&clients, &router)
+    }
+
+    /// Takes the highest item size limit of the owners, unless this guest has one of its own.
+    private mutating func adoptItemSizeLimit() {
+        guard shared.configuration.followsItemSizeLimit else { return }
+        let highest = shared.configuration.highestItemSizeLimit
+        // An owner of 0.4.0 names no limit, and refuses a value that exceeds it.
+        let limits = links.compactMap { $0?.guest?.welcome?.itemSizeLimit }
+        let wanted = limits.map { $0 == 0 ? highest : $0 }.max() ?? highest
+        itemSizeLimit = min(wanted, highest)
+        guard shared.live.ownersItemSizeLimit.exchange(wanted, ordering: .relaxed) != wanted,
+            wanted > highest
+        else { return }
+        shared.logger.warning(
+            """
+            the cluster takes values of \(wanted) bytes, but this near node only \(highest), \
+            which is half of its memory limit: raise -m
+            """)
     }
 
     // MARK: Receiving

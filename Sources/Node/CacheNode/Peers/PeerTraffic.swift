@@ -35,12 +35,18 @@ struct PeerTraffic: ~Copyable {
     /// The time of the next search for silent links.
     var nextHealthReview = Instant(nanoseconds: 0)
     var guestReports = GuestReports()
+    /// True on a near node, whose `stats` include the commands that it forwards.
+    let countsCommands: Bool
+    /// The largest value that the loop accepts from clients; a guest learns it from the owners.
+    var itemSizeLimit: Int
 
     init(_ clients: borrowing LoopClients, _ parser: RequestParser) {
         shared = clients.shared
         shards = clients.shards
         number = clients.number
         self.parser = parser
+        countsCommands = shared.configuration.isNear
+        itemSizeLimit = shared.configuration.highestItemSizeLimit
         allowsWildcardDeletes = shared.configuration.deletesPrefixes
         caller = shared.cluster?.caller(clients.epoll, for: .data, clients.encryption.workspace)
     }
@@ -101,6 +107,10 @@ struct PeerTraffic: ~Copyable {
     @inline(__always)
     private mutating func flushReplies(_ clients: inout LoopClients, _ router: inout ClusterRouter)
     {
+        // Count first, so that a client which has its reply finds the command in `stats`.
+        while countsCommands, let (outcome, count) = router.takeCommandCount() {
+            clients.counters.add(outcome.counter, count)
+        }
         guard router.flush() else { return }
         carryOut(&clients, &router)
         clients.closeClientsOverBufferLimit(&router)

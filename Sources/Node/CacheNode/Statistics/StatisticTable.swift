@@ -4,11 +4,14 @@
 // The two replies list its rows in this order, and memcached's names must keep memcached's
 // order. A row without names is used only by computed values, which are code.
 internal import DataPlane
+internal import Routing
 internal import Storage
 
 extension Statistic {
     /// One row for each ``LoopCounter``, and for each word of ``ShardStatistics``.
-    static let table: [Statistic] = [
+    static let table = listed + CommandOutcome.allCases.map(\.statistic)
+
+    private static let listed: [Statistic] = [
         // Connections
         Statistic(
             .loop(.currentConnections), .gauge, stats: "curr_connections",

@@ -77,6 +77,8 @@ package struct GuestWelcome: Equatable, Sendable {
     package var prefix: [UInt8] = []
     package var refusesFlushes = false
     package var redactsKeys = false
+    /// The size of the largest value that the owner stores, in bytes; 0 from release 0.4.0.
+    package var itemSizeLimit = 0
 }
 
 // In Protobuf's wire format; the schema is GuestWelcome in proto/guest.proto.
@@ -90,5 +92,6 @@ extension GuestWelcome: ProtobufMessage {
         try fields.bytes(4, &prefix, limit: 250)
         try fields.bool(5, &refusesFlushes)
         try fields.bool(6, &redactsKeys)
+        try fields.int(10, &itemSizeLimit, limit: 1 << 30)
     }
 }
