@@ -20,7 +20,7 @@ BUFFER_BYTES = 64 << 20
 
 @pytest.fixture(scope="module")
 def cluster(recommended: type[RecommendedCluster]):
-    with recommended(3, "-I", "2m", backups=["large:1*"], memory=256) as cluster:
+    with recommended(3, "-I", "2m", backups=["large:1*"], memory=128) as cluster:
         cluster.add_near_node("--http-listen", "127.0.0.1:9150", "--near-memory", "16")
         with cluster.near_nodes[0].connect() as client:
             for key in LARGE:

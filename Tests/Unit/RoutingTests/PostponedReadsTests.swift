@@ -141,7 +141,7 @@ import Testing
         bench.router.finishTurn()
         #expect(bench.requests(1) == [] && bench.waitMilliseconds(longest: 100) > 0)
         #expect(bench.takeBytes(client).count == 2 << 20)
-        bench.pass(milliseconds: 5_000)
+        bench.pass(milliseconds: 2_000)
         #expect(answerRound(1).first == keys[1])
         #expect(bench.take(client) == hit(keys[1]) + "END\r\n")
     }
