@@ -35,6 +35,8 @@ extension ClusterRouter {
                 } else {
                     host.notify(.guest(.table(Array(payload))))
                 }
+            case .reach where forwarder.asGuest != nil:
+                forwarder.learn(that: node, hears: NodeID(frame.identifier))
             case .restart: try forwarder.receive(RestartSignal(payload), over: link, &responder)
             case .handOff:
                 var effects: [LoopHandOffs.Effect] = []
@@ -99,6 +101,10 @@ extension ClusterRouter {
         guard pass == nil || GuestPass.accepts(frame) else { throw .forbidden }
         if frame.kind == .table {
             return try sendTable(after: frame.epoch, over: connection, into: &output)
+        }
+        if frame.kind == .reach {
+            guard pass != nil else { throw .unasked }
+            return forwarder.probe(NodeID(frame.identifier), for: connection)
         }
         if frame.kind == .restart { return try restart.receive(payload, connection, &responder) }
         if frame.kind == .backup {
@@ -169,7 +175,8 @@ extension ClusterRouter {
 
     /// Appends a frame that refuses another node's request.
     ///
-    /// The request's `text` is returned only with backups, as only backed-up keys wait that long.
+    /// The request's `text` is returned only if its sender may still wait for it: with backups, or
+    /// after an interruption of its network.
     public func refuse(
         _ identifier: UInt64, _ reason: ServeGate.Refusal,
         text: UnsafeRawBufferPointer = UnsafeRawBufferPointer(start: nil, count: 0),
@@ -177,7 +184,8 @@ extension ClusterRouter {
     ) {
         ServedRequest.refuse(
             identifier, reason,
-            UnsafeRawBufferPointer(rebasing: text.prefix(hasBackups ? .max : 0)),
+            UnsafeRawBufferPointer(
+                rebasing: text.prefix(hasBackups || reason == .expired ? .max : 0)),
             epoch: forwarder.epoch, at: now.instant, into: &output)
     }
 
@@ -288,12 +296,14 @@ extension ClusterRouter {
     }
 
     /// Starts using a link whose handshake gave the peer's `clock` at `heardAt`.
-    public mutating func linkOpened(_ link: Int, clock: Instant, heardAt: Instant) {
-        forwarder.opened(link, clock: clock, heardAt: heardAt, &responder)
+    public mutating func linkOpened(
+        _ link: Int, clock: Instant, heardAt: Instant, isTunnel: Bool = false
+    ) {
+        forwarder.opened(link, clock: clock, heardAt: heardAt, isTunnel: isTunnel, &responder)
         if isLeaseLink(link) { copies.nextRenewal = forwarder.now }
     }
 
-    /// Returns true if the node at the other end of a link is restarting in place.
+    /// Returns true if a link is held, because its peer restarts in place or it leaves its tunnel.
     public func isHeld(link: Int) -> Bool { forwarder.links[link]?.pointee.hold != nil }
 
     /// Returns true if requests are in flight on a link, or held back.
@@ -318,7 +328,7 @@ extension ClusterRouter {
 
     /// Marks a member as suspect or clears the mark; `isHeard` is true if its link is active.
     public mutating func mark(_ node: NodeID, isSuspect: Bool, isHeard: Bool) {
-        forwarder.links.mark(node, isSuspect: isSuspect, isHeard: isHeard)
+        forwarder.mark(node, isSuspect: isSuspect, isHeard: isHeard)
     }
 
     /// Returns and resets the number of first attempts and retries sent.

@@ -19,8 +19,14 @@ public enum RouterEffect: Equatable, Sendable {
     case disconnect(link: Int)
     /// Tell the control plane that a request to this node timed out.
     case suspect(link: Int)
-    /// Close a stalled link and reopen it.
+    /// Close a link and reopen it.
     case hangUp(link: Int)
+    /// Try at once to open a guest's closed link, because another owner hears its owner.
+    case retry(link: Int)
+    /// Open a guest's closed link through another owner, unless a direct connection is under way.
+    case tunnel(link: Int, through: NodeID)
+    /// Try direct connections for a link in a tunnel, and call `leaveTunnel` once one succeeds.
+    case tryDirect(link: Int)
 }
 
 /// A forwarded request that has finished.

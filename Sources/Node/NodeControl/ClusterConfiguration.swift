@@ -1,6 +1,7 @@
 // A node's cluster options.
 public import NodeTransport
 public import Placement
+internal import Routing
 
 /// A node's settings for its cluster.
 public struct ClusterConfiguration: Equatable, Sendable {
@@ -43,6 +44,8 @@ public struct ClusterConfiguration: Equatable, Sendable {
     public var guest: GuestSettings?
     /// The clients that get the first bytes of a late reply early (`--partial-replies`).
     public var partialReplies = PartialReplies.unix
+    /// The wait of requests if all owners fall silent together (`--interruption-wait`).
+    public var interruptionWaitMilliseconds = InterruptionWait.milliseconds.lowerBound
     /// True if a node that stopped in order is not expected back (`--ignore-stopped-nodes`).
     public var ignoresStoppedNodes = false
     /// True if the items are in a file after a stop.
@@ -70,6 +73,9 @@ public struct ClusterConfiguration: Equatable, Sendable {
         try check("--weight", weight, 0...Member.weightLimit)
         try check("--voters", voters, 0...7)
         try check("--drain-timeout", drainSeconds, 0...86_400)
+        try check(
+            "--interruption-wait (in milliseconds)", interruptionWaitMilliseconds,
+            InterruptionWait.milliseconds)
         try check("--bootstrap-expect", bootstrapExpect, 0...64)
         if let port = peerListen?.port { try check("--peer-listen", port, 0...65_535) }
         guard bootstrapExpect == 0 || !join.isEmpty || bootstrapExpect == 1 else {

@@ -35,6 +35,8 @@ package protocol ControlledNode: Sendable {
     func noteWork()
     /// Queues a command in an event loop's mailbox.
     func send(_ order: LoopOrder, loop: Int)
+    /// Makes an event loop serve a guest's tunnel as a client, or returns false.
+    func adoptTunnel(_ descriptor: Int32, from origin: PeerAddress, loop: Int) -> Bool
     /// Wakes an event loop so that it sends the replies to completed requests.
     func wake(loop: Int)
     /// Returns a key's display name.

@@ -258,6 +258,9 @@ public final class TLSStream {
         _ = flush(descriptor, plain: 0)
     }
 
+    /// Ends the session without a notification, so that the socket can carry something else.
+    public func abandon() { isOver = true }
+
     /// Sends the buffered encrypted bytes, and returns false if some remain unsent.
     private func sendWaiting(_ descriptor: Int32) -> Bool {
         while !unsent.isEmpty {

@@ -42,6 +42,7 @@ struct ServeCommand: ParsableCommand {
         node.cluster = try cluster.configuration
         try near.apply(to: &node, cluster, survival)
         if let clients = network.partialReplies { node.cluster?.partialReplies = clients }
+        if let wait = network.interruptionWait { node.cluster?.interruptionWaitMilliseconds = wait }
         node.cluster?.ignoresStoppedNodes = process.ignoreStoppedNodes
         try survival.apply(to: &node)
         if node.cluster == nil && node.unixSocketPath != nil { node.listen = [] }
@@ -132,6 +133,13 @@ struct NetworkOptions: ParsableArguments {
                 + " socket; on: all. Some libraries take these bytes for the whole reply."
                 + " (default: unix)", valueName: "clients"))
     var partialReplies: PartialReplies?
+
+    @Option(
+        help: ArgumentHelp(
+            "How long requests wait if all other nodes fall silent together, as when this"
+                + " machine's network is interrupted: 400 through 3500. Keep it below the"
+                + " clients' timeout. (default: 400)", valueName: "milliseconds"))
+    var interruptionWait: Int?
 
     func validate() throws {
         guard let udpPort, udpPort != 0 else { return }

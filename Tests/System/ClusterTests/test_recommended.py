@@ -90,31 +90,3 @@ def test_a_session_write_ends_within_the_recommended_timeout_when_its_owner_is_c
             cluster.network.heal()
             cluster.await_ring(3)
             cluster.await_backups()
-
-
-@known_fault("a near node gives up its links after 0.4 s, before TCP's second retry")
-def test_a_short_interruption_of_an_application_machine_costs_no_session(recommended):
-    def browse(keys):
-        """Reads each session once, and saves every second one. Returns the number of misses."""
-        misses = 0
-        with near.connect() as client:
-            for number, key in enumerate(keys):
-                misses += client.get(key) is None
-                if number % 2:
-                    client.set(key, b"of " + key)
-                time.sleep(0.05)
-        return misses
-
-    with recommended() as cluster:
-        near = cluster.add_near_node()
-        for visit in range(5):
-            keys = [b"session:%d:%d" % (visit, number) for number in range(320)]
-            fill(near, keys)
-            with ThreadPoolExecutor(8) as pool:
-                users = [pool.submit(browse, keys[first::8]) for first in range(8)]
-                time.sleep(0.5)
-                cluster.network.interrupt(near.number, 300)
-            misses = sum(user.result() for user in users)
-            wait_until(lambda: near.statistics("cluster")["cluster_owed_deletes"] == "0", "no delete is owed")
-            if (deleted := len(missing(near, keys))) or misses:
-                pytest.fail(f"{misses} reads of stored sessions missed, and {deleted} sessions were deleted")

@@ -29,6 +29,8 @@ final class Bench {
     private(set) var finished: [FinishedRequest.Result] = []
     private(set) var hungUp: [Int] = []
     private(set) var gone: [Int] = []
+    /// The effects with which a guest looks for a way to an owner.
+    var detours: [RouterEffect] = []
     private var clients: UInt = 0
 
     var now: Instant { host.now }
@@ -364,6 +366,7 @@ final class Bench {
             hungUp.append(link)
             router.linkClosed(link)
         case .disconnect(let link): gone.append(link)
+        case .retry, .tunnel, .tryDirect: detours.append(effect)
         case .suspect: break
         }
     }

@@ -33,7 +33,12 @@ extension Forwarder {
             }
             return nil
         }
-        if frame.kind == .notExecuted, payload.first == ServeGate.Refusal.unconfirmed.rawValue {
+        // A late write whose client has left is not retried, so its key must be deleted.
+        if frame.kind == .notExecuted,
+            payload.first == ServeGate.Refusal.unconfirmed.rawValue
+                || isReturnedLate(payload, over: link)
+                    && responder.replies.client(of: request.connection) == nil
+        {
             if let link = links[link] { lose(request, on: link, &responder) }
             return nil
         }
@@ -124,7 +129,8 @@ extension Forwarder {
                 ? keepForRetry(request, text, epoch: epoch, failedOn: failed, &responder)
                 : repeatRead(request, text, epoch: epoch, failedOn: failed, &responder)
         }
-        guard isPassing else { return false }
+        let isLate = isReturnedLate(payload, over: link)
+        guard isPassing || isLate else { return false }
         // Do not retry a read if a later command may have overtaken it, because the read could then
         // see that command's write. This can happen if the read went to a holder and the later
         // command went to the owner.
@@ -139,6 +145,7 @@ extension Forwarder {
         // has the original key.
         let text = Array(payload.dropFirst())
         guard request.isPart || parser.hash(ofKeyIn: text) == request.hash else { return false }
-        return keepForRetry(request, text, epoch: reason == .moved ? epoch : 0, &responder)
+        return keepForRetry(
+            request, text, epoch: reason == .moved ? epoch : 0, isLate: isLate, &responder)
     }
 }

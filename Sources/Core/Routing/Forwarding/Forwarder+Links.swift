@@ -17,14 +17,17 @@ extension Forwarder {
     ///   - link: The link's number.
     ///   - clock: A reading of the other node's clock.
     ///   - heardAt: The local time at which that reading arrived.
+    ///   - isTunnel: True if another node passes the link's bytes on.
     ///   - responder: The event loop's responder.
     public mutating func opened(
-        _ link: Int, clock: Instant, heardAt: Instant, _ responder: inout Responder
+        _ link: Int, clock: Instant, heardAt: Instant, isTunnel: Bool = false,
+        _ responder: inout Responder
     ) {
         guard let opened = links[link] else { return }
         // Requests sent over the previous connection will never be answered.
         if opened.pointee.state.open != nil { closed(link, &responder) }
         opened.pointee.openings += 1
+        opened.pointee.detour.open(isTunnel: isTunnel, at: now)
         // The peer may be a new process with a different clock, so reset the clock offset.
         opened.pointee.state.open(ClockOffset(clock, at: heardAt))
         links.activate(opened)
@@ -38,6 +41,7 @@ extension Forwarder {
         guard let closed = links[link] else { return }
         links.activate(closed)
         closed.pointee.waitingMessages = []
+        closed.pointee.askingGuests = []
         for request in closed.pointee.state.close() { lose(request, on: closed, &responder) }
         wake(.opening, on: link, &responder)
         resumeBlocked(on: link, &responder)
@@ -136,14 +140,14 @@ extension Forwarder {
         guard let looked = links[link] else { return }
         if looked.pointee.hold != nil { reviewHold(of: link, &responder) }
         if let open = looked.pointee.state.open {
-            if open.pointee.inFlight > 0 {
+            if open.pointee.inFlight > 0, !open.pointee.watch.isExcused {
                 loseExpired(on: link, looked, open, isReceiving, &responder)
             }
-            if faults.isWatchful || open.pointee.watch.isSilent {
-                if looked.pointee.watch(open, &faults, at: now) {
-                    for read in open.pointee.takeReads() { lose(read, on: looked, &responder) }
-                }
-                if open.pointee.stallIfSilent() { responder.effects.append(.suspect(link: link)) }
+            if faults.isWatchful || open.pointee.watch.isSilent || open.pointee.watch.isDoubted {
+                watch(looked, open, &responder)
+            }
+            if !looked.pointee.askingGuests.isEmpty, !open.pointee.watch.isDoubted {
+                answerGuests(about: looked, &responder)
             }
             if open.pointee.isStalled && open.pointee.inFlight == 0 {
                 responder.effects.append(.hangUp(link: link))
@@ -151,6 +155,12 @@ extension Forwarder {
                 open.pointee.askForTimeIfDue(
                     at: now, epoch: epoch, output: &looked.pointee.output.bytes)
             }
+        }
+        if asGuest != nil,
+            looked.pointee.detour.isActive
+                || looked.pointee.state.open?.pointee.watch.isSilent != false
+        {
+            reviewDetour(looked, &responder)
         }
         if looked.pointee.isRetiring { removeIfRetired(link, &responder) }
     }

@@ -15,10 +15,12 @@ extension Forwarder {
     /// Parks a request for a retry, or returns false if it cannot be retried.
     ///
     /// `link` leads to an owner that does not execute writes now, for which only a write with a
-    /// soft answer waits. `isWhole` is false if `text` lacks the write's value.
+    /// soft answer waits. `isWhole` is false if `text` lacks the write's value. `isLate` is
+    /// true if the request has expired in an interruption, which does not count as a wait.
     mutating func keepForRetry(
         _ request: PendingRequest, _ text: [UInt8], epoch: UInt64, failedOn link: Int? = nil,
-        isWhole: Bool = true, notBefore: Instant = .distantPast, _ responder: inout Responder
+        isWhole: Bool = true, isLate: Bool = false, notBefore: Instant = .distantPast,
+        _ responder: inout Responder
     ) -> Bool {
         // Refuse the retry if there is no routing table, because it would never be sent.
         guard table != nil, responder.replies.client(of: request.connection) != nil else {
@@ -30,7 +32,8 @@ extension Forwarder {
         request.line = PendingRequest.noLine
         // If the key has moved, make the first retry immediately. Back off after that, because the
         // nodes' routing tables may differ for a while.
-        let isFirst = epoch > 0 && request.attempts == 1
+        let isFirst = isLate || epoch > 0 && request.attempts == 1
+        if isLate, now < request.beganAt + Outage.limit { request.postponeDeadline(from: now) }
         var retry = ParkedCommand(request, text, for: .owner)
         retry.due = max(notBefore, isFirst ? now : request.nextSending(at: now))
         retry.epoch = epoch
@@ -38,9 +41,11 @@ extension Forwarder {
         if let failed { links.activate(failed) }
         if request.waitsForOwner(faults) {
             guard isWhole, prepareWait(&retry, failedOn: failed) else { return false }
-        } else if !faults.soften(&retry, isWhole: isWhole, failed, parser, at: now) {
+        } else if !faults.soften(
+            &retry, isWhole: isWhole, since: isLate ? now : request.beganAt, failed, parser, at: now
+        ) {
             guard link == nil else { return false }
-            retry.end = request.lastSending
+            retry.end = min(retry.end, request.lastSending)
         }
         if !responder.waits.parked.hasRoom(for: retry) && retry.answer?.early != nil {
             retry.giveUp(at: now)

@@ -106,19 +106,28 @@ struct Link: ~Copyable {
     var outage: Outage?
     /// The command lines of the writes in flight, kept only in a cluster with soft answers.
     var lines = SentLines()
-    /// The state of the peer's restart in place, during which it gets no requests.
+    /// The state of the peer's restart in place or of a change of way, which hold back requests.
     var hold: LinkHold?
+    /// On a guest, the search for another way to the peer.
+    var detour = Detour()
+    /// The links of the guests that have asked whether this node hears the peer.
+    var askingGuests: Set<ConnectionNumber> = []
 
     /// True if the link is open, healthy and has capacity for another request.
     var takesRequests: Bool {
-        guard let open = state.open, !isSuspect, hold == nil else { return false }
+        guard let open = state.open, !isSuspect || open.pointee.watch.isExcused, hold == nil else {
+            return false
+        }
         return open.pointee.isAnswering && open.pointee.inFlight < 2 * OpenLink.inFlightLimit
             && output.unsent < OpenLink.outputLimit
     }
 
+    /// True if clients must wait, whatever the backlog.
+    private var holdsClients: Bool { hold != nil || state.open?.pointee.watch.isExcused == true }
+
     /// True if the link's backlog is so large that new client requests must wait.
     var isBusy: Bool {
-        if hold != nil { return true }
+        if holdsClients { return true }
         guard let open = state.open, !isSuspect, open.pointee.isAnswering else { return false }
         return open.pointee.inFlight >= busyRequests
             || output.unsent >= OpenLink.busyOutput || open.pointee.isLagging
@@ -128,7 +137,7 @@ struct Link: ~Copyable {
     ///
     /// They can once the backlog is down to half its limit, or the link is unusable.
     var isCalm: Bool {
-        if hold != nil { return false }
+        if holdsClients { return false }
         guard let open = state.open, !isSuspect, open.pointee.isAnswering else { return true }
         return open.pointee.inFlight <= busyRequests / 2
             && output.unsent <= OpenLink.busyOutput / 2 && !open.pointee.isLagging
@@ -144,7 +153,7 @@ struct Link: ~Copyable {
             return false
         }
         return open.pointee.isAnswering && !open.pointee.isLagging && !isRetiring && !hasBlocked
-            && hold == nil && outage == nil
+            && hold == nil && outage == nil && askingGuests.isEmpty
             && (!faults.isWatchful || open.pointee.watch.isIdle)
     }
 }

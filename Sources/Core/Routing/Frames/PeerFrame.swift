@@ -39,6 +39,8 @@ public struct PeerFrame: Equatable, Sendable {
         case restart = 40
         /// A routing table for a guest; an empty one announces a table, or asks for it.
         case table
+        /// A guest asks whether a node hears the member in `identifier`, or is told that it does.
+        case reach
 
         /// True if the frame has commands for its receiver.
         @inlinable

@@ -17,8 +17,10 @@ public enum PeerVersions {
     public static let lastingBackups: UInt16 = 19
     /// The version with links from guests, and their messages.
     public static let guests: UInt16 = 20
+    /// The version in which an owner passes a guest's link on to another owner.
+    public static let tunnels: UInt16 = 21
     /// The newest version that this release supports; each new message gets a named number here.
-    public static let latest = guests
+    public static let latest = tunnels
 
     /// Negotiates the version to use with the sender of `hello`.
     ///

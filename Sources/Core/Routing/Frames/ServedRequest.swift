@@ -167,7 +167,9 @@ extension PeerFrame {
         case .request, .unorderedRead, .backupRead:
             return textCount > requestLimit ? .largeRequest : .request
         case .coherence where payloadCount <= requestLimit: return .message
-        case .restart where payloadCount == 1, .table where payloadCount == 0: return .message
+        case .restart where payloadCount == 1, .table where payloadCount == 0,
+            .reach where payloadCount == 0:
+            return .message
         case .handOff where payloadCount <= handOffLimit,
             .backup where payloadCount <= handOffLimit:
             return .message

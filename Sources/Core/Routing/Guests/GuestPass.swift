@@ -39,7 +39,7 @@ public struct GuestPass: Equatable, Sendable {
     /// Returns true if a guest may send a frame, so that it is worth receiving.
     public static func accepts(_ frame: PeerFrame) -> Bool {
         switch frame.kind {
-        case .request, .unorderedRead, .backupRead, .restart, .table: true
+        case .request, .unorderedRead, .backupRead, .restart, .table, .reach: true
         case .coherence: frame.payloadCount <= messageLimit
         default: false
         }

@@ -11,6 +11,8 @@ struct FaultState {
     private(set) var hasBackups = false
     /// True if silent links must be noticed before their requests time out.
     private(set) var isWatchful = false
+    /// The time for which requests wait if all owners fall silent together.
+    var interruptionWait = Outage.writeWait
     /// The owed deletes that have ended since `LoopOutages` last looked.
     ///
     /// `epoch` is that of the owner's table, or nil if the delete is not confirmed.
@@ -46,8 +48,11 @@ struct FaultState {
     mutating func install(_ table: RoutingTable, isGuest: Bool = false) {
         answersSoftly = table.topology.ring.answersSoftly
         hasBackups = !table.topology.ring.backups.isEmpty
-        isWatchful = answersSoftly || hasBackups || isGuest
+        isWatchful = answersSoftly || hasBackups || isGuest || waitsOutInterruptions
     }
+
+    /// True if requests wait longer for all owners than for one.
+    var waitsOutInterruptions: Bool { interruptionWait > Outage.writeWait }
 
     /// Returns true for a second after the first command that found no routing table.
     mutating func isStarting(at now: Instant) -> Bool {
@@ -86,13 +91,14 @@ struct FaultState {
     /// - Parameters:
     ///   - retry: The retry as it would be without soft answers.
     ///   - isWhole: False if only the command line is left, so that a value cannot be sent again.
+    ///   - start: The time from which the write counts as waiting for an owner.
     ///   - link: The link to the owner, if that has failed to execute the write.
     ///   - parser: The parser for commands between nodes.
     ///   - now: The current time.
     /// - Returns: False if the write must be handled as if there were no soft answers.
     mutating func soften(
-        _ retry: inout ParkedCommand, isWhole: Bool, _ link: UnsafeMutablePointer<Link>?,
-        _ parser: RequestParser, at now: Instant
+        _ retry: inout ParkedCommand, isWhole: Bool, since start: Instant,
+        _ link: UnsafeMutablePointer<Link>?, _ parser: RequestParser, at now: Instant
     ) -> Bool {
         // A write for this node's own key first reaches a link with its second attempt.
         let request = retry.request
@@ -103,7 +109,7 @@ struct FaultState {
             link?.pointee.outage.admitsWrite(isNew: isNew, at: now) != false
         else { return false }
         retry.answer = answer
-        let began = min(request.beganAt, link?.pointee.outage?.began ?? now)
+        let began = min(start, link?.pointee.outage?.began ?? now)
         guard answer.early != nil else {
             hasSlowReplies = true
             guard answer.late != nil else { return true }

@@ -48,7 +48,9 @@ extension Forwarder {
         _ request: PendingRequest, _ frame: PeerFrame, _ payload: UnsafeRawBufferPointer,
         _ link: Int, _ responder: inout Responder
     ) -> Bool {
-        let isSoft = faults.answersSoftly && !request.waitsForOwner(faults)
+        // A write that was only late is retried like one whose key has moved.
+        let isLate = frame.kind == .notExecuted && isReturnedLate(payload, over: link)
+        let isSoft = faults.answersSoftly && !request.waitsForOwner(faults) && !isLate
         switch links[link]?.pointee.endWrite(request, frame, payload, parser, isSoft: isSoft) {
         case .ordinary, nil: return false
         case .owedDelete(let epoch): faults.deleteResults.append((request.slot, epoch))

@@ -52,13 +52,11 @@ extension Link {
         return write.answer == nil ? nil : write
     }
 
-    /// Probes a peer that leaves requests waiting, and stops using it after 400 ms of silence.
-    ///
-    /// - Returns: True if it has just stopped using the peer, so the caller must fail the reads.
+    /// Measures the peer's silence, and probes it if it leaves requests waiting.
     @inline(__always)
-    mutating func watch(
+    mutating func probe(
         _ open: UnsafeMutablePointer<OpenLink>, _ faults: inout FaultState, at now: Instant
-    ) -> Bool {
+    ) {
         // A node that is cut off must find its idle links dead before it sends writes into them.
         if faults.hasLostLease { open.pointee.watch.isDoubted = true }
         faults.isChecked = true
@@ -72,14 +70,5 @@ extension Link {
             PeerFrame(.request, identifier: LinkWatch.probeNumber, epoch: 0)
                 .encode(into: &output.bytes)
         }
-        let silence = open.pointee.watch.silence
-        if silence >= Outage.writeWait { faults.hasSlowReplies = true }
-        guard silence >= Outage.writeWait, !open.pointee.watch.isSilent else {
-            if outage?.isIdle(at: now) == true && takesRequests { outage = nil }
-            return false
-        }
-        open.pointee.watch.isSilent = true
-        outage = outage ?? Outage(since: now - silence)
-        return true
     }
 }

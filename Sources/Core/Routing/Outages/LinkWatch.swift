@@ -10,7 +10,9 @@ struct LinkWatch: Sendable {
     /// The longest time between two checks while a reply is awaited.
     static let checkInterval = Interval.milliseconds(20)
     /// The silence after which the peer is probed.
-    private static let probeDelay = Interval.milliseconds(50)
+    static let probeDelay = Interval.milliseconds(50)
+    /// The silence that suggests a lost packet; TCP resends one after 200 ms at the earliest.
+    private static let lossSilence = Interval.milliseconds(100)
     /// The most that one check adds to the silence, so that a loop does not blame the peer for a
     /// stall of its own.
     static let longestStep = Interval.milliseconds(50)
@@ -21,6 +23,13 @@ struct LinkWatch: Sendable {
     var isSilent = false
     /// True if a reply is awaited even without requests, because the link may be dead.
     var isDoubted = false
+    /// True if the next probe is due at once.
+    var isUrgent = false
+    /// The last time at which the silence suggested a lost packet.
+    private(set) var lastSilent = Instant.distantPast
+    /// The time until which the silence is put down to this node's own network.
+    var excusedUntil: Instant?
+    private var hasAlarmed = false
     private var lastCheck: Instant?
     private var lastProbe = Instant.distantPast
     private var isProbing = false
@@ -30,6 +39,8 @@ struct LinkWatch: Sendable {
         silence = .zero
         isSilent = false
         isDoubted = false
+        isUrgent = false
+        hasAlarmed = false
         lastCheck = nil
     }
 
@@ -38,13 +49,14 @@ struct LinkWatch: Sendable {
         guard isAwaited || isSilent || isDoubted else { return hear() }
         if let lastCheck {
             silence += min(now - lastCheck, Self.longestStep)
+            if silence >= Self.lossSilence { lastSilent = now }
         }
         lastCheck = now
     }
 
     /// Returns true if the caller must send a probe now.
     mutating func beginProbe(at now: Instant) -> Bool {
-        guard silence >= Self.probeDelay, !isProbing,
+        guard silence >= Self.probeDelay || isUrgent, !isProbing,
             now >= lastProbe + Self.checkInterval
         else { return false }
         lastProbe = now
@@ -52,8 +64,17 @@ struct LinkWatch: Sendable {
         return true
     }
 
+    /// Returns true once in each silence that needs a probe, unless another link has asked for it.
+    mutating func takeAlarm() -> Bool {
+        guard silence >= Self.probeDelay, !hasAlarmed, !isUrgent else { return false }
+        hasAlarmed = true
+        return true
+    }
+
+    var isExcused: Bool { excusedUntil != nil }
+
     /// True if no reply is awaited.
-    var isIdle: Bool { !isDoubted && lastCheck == nil }
+    var isIdle: Bool { !isDoubted && lastCheck == nil && !isExcused }
 
     /// Records the reply to the probe.
     mutating func endProbe() { isProbing = false }

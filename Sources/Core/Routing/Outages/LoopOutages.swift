@@ -6,7 +6,7 @@
 //     a delete, not sent after 800 ms ─┘
 //
 // 1. An early answer acknowledges nothing, and its write is never executed.
-// 2. A write that was sent is never sent again, and never gets an early answer.
+// 2. A write that may have run is never sent again, and never gets an early answer.
 // 3. A late answer follows a delete at the key's only owner; until then it is a `SlowReply`.
 // 4. While any loop of this node owes a key's delete, reads of it miss and writes to it wait.
 // 5. An owed delete is dropped only when an owner has confirmed it.

@@ -12,14 +12,23 @@ struct Outage: Equatable, Sendable {
     static let limit = Interval.seconds(5)
     /// The time without writes after which the clock no longer describes what clients have seen.
     static let gap = Interval.seconds(2)
+    /// The limit after an interruption of a guest's network, which no failover ends.
+    private static let interruptionLimit = Interval.milliseconds(4_500)
 
     private(set) var began: Instant
+    private var limit = Self.limit
     private var lastWrite: Instant
     private var hasRestarted = false
 
     init(since began: Instant) {
         self.began = began
         lastWrite = began
+    }
+
+    /// Records that a guest's clients have already waited for its network, so they wait no more.
+    mutating func followInterruption() {
+        hasRestarted = true
+        limit = Self.interruptionLimit
     }
 
     /// Records a client's write that cannot be executed.
@@ -41,7 +50,7 @@ struct Outage: Equatable, Sendable {
 
     /// Returns true if the outage has lasted too long for soft answers.
     func isOverLimit(at now: Instant) -> Bool {
-        now - began >= Self.limit
+        now - began >= limit
     }
 }
 

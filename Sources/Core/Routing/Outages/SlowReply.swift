@@ -85,7 +85,9 @@ extension Forwarder {
         }
         .map { ($0.request, false) }
         for case let link? in links.places {
-            guard let open = link.pointee.state.open, open.pointee.watch.isSilent else { continue }
+            guard let open = link.pointee.state.open,
+                open.pointee.watch.isSilent || open.pointee.watch.isExcused
+            else { continue }
             let isLost = open.pointee.watch.silence >= Outage.deleteWait
             open.pointee.forEach { if $0.line >= 0 { writes.append(($0, isLost)) } }
         }

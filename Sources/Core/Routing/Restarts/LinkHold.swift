@@ -5,14 +5,30 @@
 // 2. The restarting node is told that the link is held only once nothing is in flight on it. So
 //    each request is either answered by the old process or sent to the successor.
 // 3. A hold ends after two seconds at the latest. The usual rules for a lost owner then apply.
+//
+// A guest holds a link in the same way while it replaces its tunnel with a direct connection.
 internal import Placement
 internal import Primitives
 
-/// The state of a link whose peer is restarting in place.
+/// The state of a link whose peer is restarting in place, or that is leaving its tunnel.
 struct LinkHold {
+    /// The times that a link gets to finish its requests in a tunnel, and then to open again.
+    ///
+    /// Together they stay below a client's timeout of one second.
+    fileprivate static let (drainTime, openingTime) = (Outage.writeWait, Interval.milliseconds(500))
+
     let end: Instant
+    /// The link's count of openings when it began to leave its tunnel; nil in a restart.
+    fileprivate var leftOpening: Int?
     /// The link's count of openings when it last sent ``RestartSignal/holding``.
     var toldAtOpening = 0
+
+    init(end: Instant) { self.end = end }
+
+    init(leaving opening: Int, at now: Instant) {
+        end = now + Self.drainTime + Self.openingTime
+        leftOpening = opening
+    }
 }
 
 extension Forwarder {
@@ -41,6 +57,15 @@ extension Forwarder {
         }
         faults.isHolding = true
         let openings = link.pointee.openings
+        if let left = hold.leftOpening {
+            guard let open = link.pointee.state.open else { return }
+            if openings > left || now >= hold.end - LinkHold.openingTime {
+                endHold(of: number, &responder)
+            } else if open.pointee.inFlight == 0 {
+                responder.effects.append(.hangUp(link: number))
+            }
+            return
+        }
         guard link.pointee.state.open?.pointee.inFlight == 0, hold.toldAtOpening != openings else {
             return
         }

@@ -13,6 +13,7 @@ final class ClientWarnings: Sendable {
     private let strangers = WarningLimiter()
     private let failedLogins = WarningLimiter()
     private let refusedCommands = WarningLimiter()
+    private let failedTunnels = WarningLimiter()
     /// The peer rejections already logged, so that retries are not logged again.
     private let refusals = Mutex<[String]>([])
 
@@ -57,6 +58,15 @@ final class ClientWarnings: Sendable {
         guard let others = refusedCommands.record(at: now) else { return }
         let more = others == 0 ? "" : " (\(others) more since the last such warning)"
         logger.warning("refused \(request), who is not an administrator\(more)")
+    }
+
+    /// Logs that a near node's tunnel has not reached its owner, at most once a minute.
+    func warnOfFailedTunnel(
+        _ peer: PeerAddress, to owner: String, _ reason: String, at now: Instant
+    ) {
+        guard let others = failedTunnels.record(at: now) else { return }
+        let more = others == 0 ? "" : " (\(others) more since the last such warning)"
+        logger.warning("cannot pass \(peer.placeText) on to \(owner): \(reason)\(more)")
     }
 
     /// The number of recent peer rejections that are remembered, so that each is logged only once.

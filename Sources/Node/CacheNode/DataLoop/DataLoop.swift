@@ -103,6 +103,9 @@ struct DataLoop: ~Copyable {
             isClustered: shared.cluster != nil, balance: shared.configuration.balance,
             parser: parser.forNodes, snapshots: shared.shards.snapshots)
         router.waitsForCopies = !UnsafeSwitches.active.contains(.answersBeforeRound)
+        if let wait = shared.configuration.cluster?.interruptionWaitMilliseconds {
+            router.interruptionWait = .milliseconds(Int64(wait))
+        }
         if UnsafeSwitches.active.contains(.forcesFlash) { router.forceFlash() }
         clients = LoopClients(shared, loop: number, epoll: epoll)
         traffic = PeerTraffic(clients, parser.forNodes)
@@ -271,9 +274,9 @@ struct DataLoop: ~Copyable {
     /// The lowest epoll data value that identifies a connection.
     ///
     /// Lower values identify the inbox (0), the listeners (from 1) and the links to other nodes.
-    private static let firstConnection: UInt64 = 4096
+    private static var firstConnection: UInt64 { firstLink + 2 * UInt64(PeerTraffic.linkLimit) }
 
-    /// The epoll data value of the first link to another node.
+    /// The epoll data value of the first link to another node; the links' second ones follow.
     static let firstLink: UInt64 = 2048
 
     private mutating func handle(_ data: UInt64, _ events: UInt32) {

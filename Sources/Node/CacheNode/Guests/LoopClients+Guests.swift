@@ -41,6 +41,8 @@ extension LoopClients {
         ).encode(with: welcome.protobuf, into: &reply.bytes)
         deliver(&router)
         guard greeting.purpose != .commands, !connection.state.isClosed else { return }
+        PeerConnection.retryPromptly(connection.pointee.descriptor)
+        if let owner = greeting.tunnelEnd { return passOn(connection, to: owner, &router) }
         var pass = GuestPass(
             name: greeting.name(in: account?.name ?? []), isLeaseLink: greeting.purpose == .leases)
         let rights = Rights(rawValue: welcome.rights)
@@ -77,6 +79,7 @@ extension LoopClients {
         guard table.topology.memberIndex(of: greeting.id) == nil else {
             return .refused("that ID is a member's")
         }
+        if greeting.purpose == .tunnel { return objection(toTunnelTo: greeting.tunnelEnd, table) }
         let seesKeys = welcome.prefix.isEmpty || Rights(rawValue: welcome.rights).contains(.stats)
         guard table.placement.hasRanges, !seesKeys else { return nil }
         return .refused("with range placement, the account of a near node needs the right stats")

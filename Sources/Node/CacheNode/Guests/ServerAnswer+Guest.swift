@@ -59,6 +59,12 @@ extension GuestAccess {
                 advice: StatusFacts.sentence(reasonNotReady))
         }
         let lost = unreachable(for: .seconds(2))
+        if lost.isEmpty, case let tunnels = tunnels, !tunnels.isEmpty {
+            return .warning(
+                "This near node reaches \(StatusFacts.list(tunnels)).",
+                "It cannot connect directly, so those requests take longer. Check the firewalls"
+                    + " and the names.")
+        }
         guard lost.isEmpty else {
             return .warning(
                 "This near node cannot reach \(StatusFacts.list(lost.map(\.owner.name))).",

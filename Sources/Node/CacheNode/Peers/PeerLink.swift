@@ -20,6 +20,8 @@ final class PeerLink: PeerConnection {
     let slot: Int
     /// The time of the last received bytes.
     @exclusivity(unchecked) var receivedAt = Instant(nanoseconds: 0)
+    /// A guest's second connection, which opens a tunnel or tries the direct way again.
+    var side: PeerConnection?
     /// The time at which a reply was last found to become overdue.
     private var overdueAt = Instant.distantPast
 

@@ -44,6 +44,10 @@ extension PeerTraffic {
     mutating func handleLink(
         _ slot: Int, _ events: UInt32, _ clients: inout LoopClients, _ router: inout ClusterRouter
     ) {
+        guard slot < Self.linkLimit else {
+            guard let link = links[slot - Self.linkLimit] else { return }
+            return handleSide(of: link, events, &clients, &router)
+        }
         // The link may have been closed earlier in this iteration.
         guard slot < links.count, let link = links[slot], link.state != .down else { return }
         use(link, &clients, &router) { traffic, clients, router throws(PeerFailure) in
@@ -67,13 +71,19 @@ extension PeerTraffic {
         let heardAt = shared.clock.now
         link.receivedAt = heardAt
         let version = PeerVersions.newestVersion(in: welcome)
+        let entrance = link.guest?.entrance
+        link.side = nil
         if number == 0, !router.isLeaseLink(link.slot) {
             let way = link.tls == nil ? "" : ", over TLS"
             shared.logger.info("peer \(link.name) reached, protocol \(version)\(way)")
+            if let entrance {
+                shared.logger.warning(
+                    "cannot connect to \(link.name), so going through \(entrance)")
+            }
         }
         if link.guest != nil { adoptItemSizeLimit() }
         router.linkOpened(
-            link.slot, clock: welcome.deadline, heardAt: heardAt)
+            link.slot, clock: welcome.deadline, heardAt: heardAt, isTunnel: entrance != nil)
         carryOut(&clients, &router)
     }
 
@@ -135,6 +145,7 @@ extension PeerTraffic {
     ) {
         let wasOpen = link.state == .open
         let isHeld = router.isHeld(link: link.slot)
+        if wasOpen { link.side = nil }
         let shouldLog = link.reset(reason, isExpected: isHeld, at: clients.now.instant)
         router.linkClosed(link.slot)
         carryOut(&clients, &router)

@@ -16,9 +16,10 @@ extension PeerTraffic {
         nextHealthReview = now + .seconds(1)
         var unreachable: [NodeID] = []
         for slot in links.indices {
-            guard let link = links[slot], case let silence = link.measureSilence(at: now),
-                silence >= Self.reportedSilence
-            else { continue }
+            guard let link = links[slot] else { continue }
+            reviewSide(of: link, at: now)
+            let silence = link.measureSilence(at: now)
+            guard silence >= Self.reportedSilence || link.guest?.entrance != nil else { continue }
             unreachable.append(link.id)
             if silence >= Self.longestSilence, link.state == .open {
                 drop(link, "it has stopped answering", &clients, &router)

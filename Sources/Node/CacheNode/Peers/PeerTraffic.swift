@@ -10,7 +10,7 @@ internal import Routing
 /// Manages an event loop's links to other nodes and performs the I/O that its router requests.
 struct PeerTraffic: ~Copyable {
     /// The maximum number of peer links, enough for all current members and any that just left.
-    private static let linkLimit = 2_048
+    static let linkLimit = 2_048
 
     private let anchor = Anchor()
 
@@ -20,7 +20,7 @@ struct PeerTraffic: ~Copyable {
     let number: Int
     /// The parser for commands from other nodes.
     let parser: RequestParser
-    private let caller: PeerCaller?
+    let caller: PeerCaller?
     /// The links, indexed by the numbers that the router and epoll use.
     private(set) var links: [PeerLink?] = []
     /// The request for a delayed `flush_all` that is due but not yet complete.
@@ -147,7 +147,15 @@ struct PeerTraffic: ~Copyable {
             if let link = links[number] { shared.cluster?.post(.linkClosed(link.id)) }
         case .hangUp(let number):
             guard let link = links[number] else { return }
-            drop(link, "a request was not answered in time", &clients, &router)
+            let isLeaving = link.guest?.entrance != nil && router.isHeld(link: number)
+            let reason = isLeaving ? "it is no longer needed" : "a request was not answered in time"
+            drop(link, reason, &clients, &router)
+        case .retry(let number): links[number]?.retry(at: clients.now.instant)
+        case .tunnel(let number, let node):
+            guard let link = links[number] else { return }
+            openTunnel(for: link, through: node, at: clients.now.instant, router)
+        case .tryDirect(let number):
+            if let link = links[number] { tryDirect(link, at: clients.now.instant) }
         }
     }
 

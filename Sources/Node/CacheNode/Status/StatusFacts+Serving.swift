@@ -136,10 +136,11 @@ extension StatusFacts {
     private var brokenLinks: [StatusCheck] {
         let pairs = cuts.map { "\($0.from.name) cannot reach \($0.to.name)" }
         guard !pairs.isEmpty else { return [] }
+        let effect = guestCount > 0 ? ", unless a near node goes through another node" : ""
         return [
             .warning(
                 "Some nodes cannot reach each other.",
-                "\(Self.list(pairs)). Requests between them fail. Check the firewalls and the"
+                "\(Self.list(pairs)). Requests between them fail\(effect). Check the firewalls and the"
                     + " network for their peer ports"
                     + (guestCount > 0 ? " and client ports." : "."))
         ]

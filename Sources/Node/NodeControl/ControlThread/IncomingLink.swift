@@ -281,11 +281,11 @@ extension ControlThread {
         return nil
     }
 
-    /// Completes a greeting: a control link stays here, and a data link goes to an event loop.
+    /// Completes a greeting: a control link stays here, and any other goes to an event loop.
     private func welcome(_ greeting: PeerGreeting, _ link: inout IncomingLink) {
         let caller = Member.id(ofName: greeting.name)
         if caller == instance.id, greeting.bootID == cluster.bootID { start.meetsItself = true }
-        guard greeting.purpose == .data else {
+        guard greeting.purpose != .control else {
             link.state = .control(caller)
             return
         }
@@ -293,8 +293,16 @@ extension ControlThread {
         link.input.release()
         let loop = nextDataLoop
         nextDataLoop = (nextDataLoop + 1) % node.loopCount
-        let peer = GreetedPeer(descriptor: link.descriptor, node: caller, tls: link.tls)
-        node.send(.adoptPeer(peer), loop: loop)
+        PeerConnection.retryPromptly(link.descriptor)
+        if greeting.purpose == .data {
+            let peer = GreetedPeer(descriptor: link.descriptor, node: caller, tls: link.tls)
+            node.send(.adoptPeer(peer), loop: loop)
+        } else if !node.adoptTunnel(
+            link.descriptor, from: PeerAddress(numbers: greeting.origin), loop: loop)
+        {
+            note("a near node's tunnel finds no room or no listener for clients", link)
+            close(link.descriptor)
+        }
         link = IncomingLink(
             descriptor: -1, address: link.address, deadline: link.deadline, meantAt: now)
     }

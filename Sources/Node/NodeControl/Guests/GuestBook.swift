@@ -22,6 +22,8 @@ package final class GuestBook: Sendable {
         }
     }
 
+    /// The connections that this node passes on for its guests.
+    package let tunnels = Tunnels()
     private let entries = Mutex<[NodeID: Entry]>([:])
 
     package var isEmpty: Bool { entries.withLock { $0.isEmpty } }

@@ -1,4 +1,4 @@
-// The epoll instance of the connections that a guest keeps outside its event loops.
+// The epoll instance of the guests' connections that no event loop serves.
 internal import CLinux
 internal import Glibc
 internal import NodeTransport
@@ -9,7 +9,7 @@ internal import TLS
 final class GuestEvents {
     private static let eventLimit = 64
 
-    private let epoll: Int32
+    let epoll: Int32
     private lazy var workspace = TLSWorkspace()
 
     /// Creates an instance that also watches the descriptor `wakeup`.

@@ -11,6 +11,8 @@ package final class GuestAccess: Sendable {
         let owner: Member
         /// The link's target and the owner's answer, while it is open.
         var open: (target: GuestDialer.Target, welcome: GuestWelcome)?
+        /// The node through which it was last opened, if that was in a tunnel.
+        var entrance: String?
         /// The time since which it is closed, and the last failure at each address.
         var closedAt: Instant
         var failures: [String: String] = [:]
@@ -87,8 +89,19 @@ package final class GuestAccess: Sendable {
 
     /// Returns the welcome of an open link to an address.
     package func welcome(ofLinkTo address: NodeAddress) -> GuestWelcome? {
-        links.withLock { $0.values.compactMap(\.open) }.first { $0.target.address == address }?
-            .welcome
+        links.withLock { $0.values.filter { $0.entrance == nil } }.compactMap(\.open).first {
+            $0.target.address == address
+        }?
+        .welcome
+    }
+
+    /// The owners that a link reaches through a tunnel, each as `OWNER through NODE`.
+    package var tunnels: [String] {
+        let open = links.withLock { $0.values.filter { $0.open != nil } }
+        return Set(
+            open.compactMap { link in link.entrance.map { "\(link.owner.name) through \($0)" } }
+        )
+        .sorted()
     }
 
     /// Returns the owners to which a link has been closed for `time`, with the addresses tried.

@@ -4,7 +4,7 @@
 // the welcome names that owner, which covers forwarded ports, headless services and balancers.
 internal import MemcacheProtocol
 package import Placement
-internal import Primitives
+package import Primitives
 internal import Synchronization
 internal import TLS
 
@@ -32,6 +32,15 @@ package final class GuestDialer {
     private var isMisdirected = false
     /// The welcome of the open connection.
     package private(set) var welcome: GuestWelcome?
+    /// True if the last attempt has connected, and then failed in its greeting.
+    var wasGreeting = false
+    /// The owner to which this connection opens a tunnel.
+    private var tunnelEnd: NodeID?
+    /// The node through which the current attempt goes, or nil if it is direct.
+    package private(set) var entrance: String?
+    /// The names that the owner's certificate may have, the likeliest first, for use in a tunnel.
+    private var names: [String] = []
+    private var ownerName = ""
 
     /// Prepares a link to one of the `members`.
     package init(
@@ -47,6 +56,8 @@ package final class GuestDialer {
         }
         targets += servers.filter { server in !members.contains { $0.client == server } }
             .map { Target(address: $0, name: $0.host) }
+        ownerName = owner.name
+        for target in targets where !names.contains(target.name) { names.append(target.name) }
         let link = GuestAccess.Link(owner: owner, closedAt: access.clock.now)
         let key = ObjectIdentifier(self)
         access.links.withLock { $0[key] = link }
@@ -56,8 +67,9 @@ package final class GuestDialer {
     package init(_ access: GuestAccess, _ purpose: GuestGreeting.Purpose, at server: NodeAddress?) {
         (self.access, self.purpose, owner) = (access, purpose, nil)
         let serving = access.servingOwners
-        let working = access.links.withLock { $0.values.compactMap(\.open) }
-            .filter { serving.contains($0.welcome.node) }.map(\.target).shuffled()
+        let working = access.links.withLock { $0.values.filter { $0.entrance == nil } }
+            .compactMap(\.open).filter { serving.contains($0.welcome.node) }.map(\.target)
+            .shuffled()
         let given = (server.map { [$0] } ?? access.settings.servers).map {
             Target(address: $0, name: $0.host)
         }
@@ -66,6 +78,12 @@ package final class GuestDialer {
         if let server, usesTLS, !access.settings.servers.contains(server) {
             targets.append(Target(address: server, name: access.settings.servers[0].host))
         }
+    }
+
+    /// Prepares a second connection to the owner of a link, which only greets it or opens a tunnel.
+    package init(like link: GuestDialer, tunnelTo end: NodeID? = nil) {
+        (access, purpose, owner) = (link.access, end == nil ? .commands : .tunnel, link.owner)
+        (targets, ownerName, tunnelEnd) = (link.targets, link.ownerName, end)
     }
 
     deinit {
@@ -79,8 +97,26 @@ package final class GuestDialer {
 
     func makeSession(_ workspace: TLSWorkspace) -> TLSStream? {
         access.credentials.withLock { $0.tls }.flatMap {
-            TLSStream($0, workspace, server: targets[0].name)
+            TLSStream($0, workspace, server: entrance == nil ? targets[0].name : names[0])
         }
+    }
+
+    // MARK: Tunnels
+
+    package var opensTunnel: Bool { tunnelEnd != nil }
+
+    /// Makes the current attempt one through the tunnel that `other` has opened.
+    func enter(_ other: GuestDialer?) { entrance = other?.ownerName }
+
+    /// Makes the next attempt go where `other` has just reached the same owner.
+    package func follow(_ other: GuestDialer) {
+        (targets, attempts, hasWorked) = (other.targets, 0, true)
+    }
+
+    /// Records that `other` could not open a tunnel.
+    package func noteFailure(_ reason: String, through other: GuestDialer) {
+        let key = ObjectIdentifier(self)
+        access.links.withLock { $0[key]?.failures["through \(other.ownerName)"] = reason }
     }
 
     // MARK: The greeting
@@ -96,6 +132,7 @@ package final class GuestDialer {
         stage = .greeting
         var greeting = access.greeting
         greeting.purpose = purpose
+        greeting.tunnelEnd = tunnelEnd
         return Array(greeting.line.utf8)
     }
 
@@ -133,7 +170,7 @@ package final class GuestDialer {
             throw PeerFailure("it belongs to another cluster")
         }
         let (key, target) = (ObjectIdentifier(self), targets[0])
-        if access.settings.servers.contains(address) {
+        if entrance == nil, access.settings.servers.contains(address) {
             access.nodesAtServers.withLock { nodes in
                 guard nodes[target.address, default: []].count < 2 else { return }
                 nodes[target.address, default: []].insert(welcome.node)
@@ -144,8 +181,10 @@ package final class GuestDialer {
         (self.welcome, attempts, hasWorked) = (welcome, 0, true)
         // A search for the table may reach another cluster, with other rights.
         if owner != nil || purpose == .commands { access.welcome.withLock { $0 = welcome } }
-        access.links.withLock { links in
+        if entrance == nil { names = [target.name] + names.filter { $0 != target.name } }
+        access.links.withLock { [entrance] links in
             links[key]?.open = (target, welcome)
+            links[key]?.entrance = entrance
             links[key]?.failures = [:]
         }
     }
@@ -162,10 +201,15 @@ package final class GuestDialer {
 
     /// Records a failure and chooses the next address; returns true if that needs no pause.
     func fail(_ reason: String, at now: Instant) -> Bool {
-        let (key, address) = (ObjectIdentifier(self), address)
+        let (key, address, entrance) = (ObjectIdentifier(self), address, self.entrance.take())
         access.links.withLock { links in
             if links[key]?.open.take() != nil { links[key]?.closedAt = now }
-            links[key]?.failures[address.text] = reason
+            links[key]?.failures[entrance.map { "through \($0)" } ?? address.text] = reason
+        }
+        guard entrance == nil else {
+            if welcome == nil { names.append(names.removeFirst()) }
+            (welcome, isMisdirected, wasGreeting) = (nil, false, false)
+            return false
         }
         let isBalancer = access.nodesAtServers.withLock { $0[address]?.count == 2 }
         let usual = hasWorked ? Self.knownAttempts : isMisdirected ? 2 : 1

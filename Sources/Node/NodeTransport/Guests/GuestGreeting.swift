@@ -1,6 +1,6 @@
 // After TLS and the login, one command turns a client connection into a guest's link:
 //
-//     guest  kiln guest VERSION PURPOSE SECRET NAME
+//     guest  kiln guest VERSION PURPOSE SECRET NAME [OWNER]
 //     owner  OK, and a `welcome` frame; or one error line
 internal import Placement
 package import Primitives
@@ -16,6 +16,8 @@ package struct GuestGreeting: Equatable, Sendable {
         case leases
         /// Locks, flushes and verbs, for which it remains an ordinary client connection.
         case commands
+        /// A way to another owner, for a link that cannot reach it.
+        case tunnel
     }
 
     /// The length of a secret, which has 128 random bits.
@@ -28,6 +30,8 @@ package struct GuestGreeting: Equatable, Sendable {
     let secret: String
     /// A label for operators.
     package let name: String
+    /// The owner to which a tunnel leads.
+    package var tunnelEnd: NodeID?
 
     init(_ purpose: Purpose, secret: String, name: String) {
         self.purpose = purpose
@@ -44,9 +48,14 @@ package struct GuestGreeting: Equatable, Sendable {
         else { return nil }
         self.init(purpose, secret: words[2], name: words[3])
         self.version = version
+        guard purpose == .tunnel else { return }
+        tunnelEnd = words.dropFirst(4).first.flatMap { UInt64($0) }.map { NodeID($0) }
     }
 
-    var line: String { "kiln guest \(version) \(purpose.rawValue) \(secret) \(name)\r\n" }
+    var line: String {
+        let owner = tunnelEnd.map { " \($0.value)" } ?? ""
+        return "kiln guest \(version) \(purpose.rawValue) \(secret) \(name)\(owner)\r\n"
+    }
 
     /// The guest's ID; the hash is cryptographic, so that nobody can choose another node's.
     package var id: NodeID { Self.hash(Array(secret.utf8)) }

@@ -18,6 +18,8 @@ package struct PeerGreeting: Equatable {
         case data = 1
         /// Control plane messages.
         case control
+        /// A guest's connection, which the listener serves like one to its client port.
+        case tunnel
     }
 
     /// Magic bytes that let the receiver detect a connection from anything other than a Kiln node.
@@ -39,6 +41,8 @@ package struct PeerGreeting: Equatable {
     package var nonce: [UInt8]
     /// The caller's name.
     package var name: String
+    /// The numeric address of a tunnel's guest, which precedes the name with a space.
+    package var origin = ""
 
     /// The encoded payload.
     package var encoded: [UInt8] {
@@ -47,7 +51,8 @@ package struct PeerGreeting: Equatable {
             for shift in 0..<8 { bytes.append(UInt8(truncatingIfNeeded: number >> (shift * 8))) }
         }
         bytes.append(purpose.rawValue)
-        return bytes + nonce + name.utf8.prefix(Self.nameLimit)
+        let guest = purpose == .tunnel ? "\(origin) " : ""
+        return bytes + nonce + guest.utf8 + name.utf8.prefix(Self.nameLimit)
     }
 
     package init(cluster: UInt64, bootID: UInt64, purpose: Purpose, nonce: [UInt8], name: String) {
@@ -60,14 +65,21 @@ package struct PeerGreeting: Equatable {
 
     /// Decodes a payload, or returns nil if it is not a valid greeting.
     package init?(_ bytes: UnsafeRawBufferPointer) {
-        guard bytes.count > Self.fixedBytes, bytes.count <= Self.fixedBytes + Self.nameLimit,
+        guard bytes.count > Self.fixedBytes,
             bytes.prefix(8).elementsEqual(Self.magic), let purpose = Purpose(rawValue: bytes[24])
         else { return nil }
         cluster = UInt64(littleEndian: bytes.loadUnaligned(fromByteOffset: 8, as: UInt64.self))
         bootID = UInt64(littleEndian: bytes.loadUnaligned(fromByteOffset: 16, as: UInt64.self))
         self.purpose = purpose
         nonce = Array(bytes[25..<Self.fixedBytes])
-        name = String(decoding: bytes.dropFirst(Self.fixedBytes), as: UTF8.self)
+        var rest = bytes.dropFirst(Self.fixedBytes)
+        if purpose == .tunnel {
+            let guest = rest.prefix { $0 != UInt8(ascii: " ") }
+            origin = String(decoding: guest, as: UTF8.self)
+            rest = rest.dropFirst(guest.count + 1)
+        }
+        guard (1...Self.nameLimit).contains(rest.count) else { return nil }
+        name = String(decoding: rest, as: UTF8.self)
     }
 
     /// Returns the transcript that the listener or the caller authenticates with its HMAC.

@@ -95,6 +95,8 @@ open class PeerConnection {
     package final private(set) var lastFailure = ""
     /// The reason that was logged last.
     private var loggedReason = ""
+    /// The address of the guest for which a member opens this connection as a tunnel.
+    package final var origin = ""
 
     /// Creates a closed connection; call ``open(at:)`` to connect.
     package init(
@@ -113,6 +115,7 @@ open class PeerConnection {
     deinit {
         outgoing.sendAtOnce = nil
         input.release()
+        if descriptor >= 0 { close(descriptor) }
     }
 
     // MARK: Opening
@@ -133,9 +136,37 @@ open class PeerConnection {
         set(SOL_SOCKET, SO_KEEPALIVE, 1)
         if caller.purpose == .control {
             set(Int32(IPPROTO_TCP), Int32(TCP_USER_TIMEOUT), Self.silenceMilliseconds)
+        } else {
+            Self.retryPromptly(descriptor)
         }
         let failure = target.withPointer { connect(descriptor, $0, $1) }
         guard failure == 0 || errno == EINPROGRESS else { throw PeerFailure(code: errno) }
+        try awaitConnection(at: now)
+    }
+
+    /// Starts an attempt over the socket of `tunnel`, which another owner has just welcomed.
+    package final func open(overTunnel tunnel: PeerConnection, at now: Instant) throws(PeerFailure)
+    {
+        hangUp()
+        guest?.enter(tunnel.guest)
+        descriptor = tunnel.takeSocket()
+        try awaitConnection(at: now)
+    }
+
+    /// Gives up the socket of an open connection; its TLS session ends without a notification.
+    package final func takeSocket() -> Int32 {
+        epoll_ctl(caller.epoll, EPOLL_CTL_DEL, descriptor, nil)
+        defer { hangUp() }
+        return exchange(&descriptor, with: -1)
+    }
+
+    /// Makes TCP resend a link's few packets every 0.2 s at first, instead of backing off at once.
+    package static func retryPromptly(_ descriptor: Int32) {
+        var one: Int32 = 1
+        setsockopt(descriptor, Int32(IPPROTO_TCP), Int32(TCP_THIN_LINEAR_TIMEOUTS), &one, 4)
+    }
+
+    private func awaitConnection(at now: Instant) throws(PeerFailure) {
         state = .connecting
         watchesOutput = true
         due = now.advanced(by: Self.greetingTime)
@@ -240,10 +271,11 @@ open class PeerConnection {
             return output.append(command.span.bytes)
         }
         let mark = caller.keyring.hasKey ? [] : PeerGreeting.keylessMark
-        let greeting = PeerGreeting(
+        var greeting = PeerGreeting(
             cluster: caller.cluster(), bootID: caller.bootID, purpose: caller.purpose,
             nonce: mark + SecureRandom.bytes(PeerGreeting.nonceBytes - mark.count),
             name: caller.name)
+        greeting.origin = origin
         self.greeting = greeting
         state = .greeting
         append(.hello, greeting.encoded)
@@ -425,9 +457,14 @@ open class PeerConnection {
         state = .down
     }
 
+    /// True if a guest has got no connection to the owner, neither now nor in its last attempt.
+    package final var cannotConnect: Bool {
+        (state == .down || state == .connecting) && guest?.wasGreeting == false
+    }
+
     /// Ends the backoff after a failure, and restarts an attempt that is still connecting.
     package final func retry(at now: Instant) {
-        guard failures > 0, state == .down || state == .connecting else { return }
+        guard failures > 0 || guest != nil, state == .down || state == .connecting else { return }
         hangUp()
         isPlain = false
         due = now
@@ -439,6 +476,7 @@ open class PeerConnection {
     ///   but a later failure with the same reason then counts as new.
     package final func reset(_ reason: String, isExpected: Bool = false, at now: Instant) -> Bool {
         caller.resolver.expireEarly(place.host, port: place.port, state == .open ? nil : target)
+        guest?.wasGreeting = [.securing, .greeting, .proving].contains(state)
         hangUp()
         isPlain = false
         outgoing.removeAll()

@@ -88,6 +88,7 @@ struct ClusterDirectory {
     {
         let settings = [
             "# Written by `kiln init`; see kiln-near(1).", "servers = \(plan.hostList)",
+            ClusterPlan.interruptionWait,
         ]
         let login = [
             "account = app", "password-file = /etc/kiln/app.password", "ca-file = /etc/kiln/ca.pem",

@@ -72,8 +72,12 @@ struct ClusterPlan {
             isTrusted
             ? ["insecure = true    # clients need no login"]
             : ["auth-file = /etc/kiln/users", "tls-cert = /etc/kiln/node.pem"]
+        if clients == .balancer { lines.append(Self.interruptionWait) }
         return isFounder ? lines + foundingSettings : lines
     }
+
+    /// The setting of the nodes that forward most requests; many clients time out after 1 s.
+    static let interruptionWait = "interruption-wait = 900    # ms; below the clients' timeout"
 
     private func addresses(of node: PlannedNode) -> [String] {
         // A node cannot listen on its name, which Debian resolves to 127.0.1.1 on its own machine.

@@ -21,6 +21,10 @@ final class ClusterLink {
     /// The terms of a guest's link.
     var guest: (id: NodeID, pass: GuestPass)?
     var state = State.down
+    /// The process that passes a guest's current connection on, if that is in a tunnel.
+    var entrance: LoopAddress?
+    /// True while the guest tries to connect directly again.
+    var triesDirect = false
     /// True while a drill keeps the link from reconnecting.
     var isBlocked = false
     /// The current connection's number; messages from earlier connections are dropped.
@@ -135,6 +139,8 @@ final class ClusterPeer {
     /// True while the connection is paused; `waiting` holds the frames received meanwhile.
     var isPaused = false
     var waiting: [ClusterFrame] = []
+    /// The members that a guest has asked about, each with the time of the first open question.
+    var questions: [NodeID: Int64] = [:]
 
     init(
         _ link: ClusterLink, _ connection: UInt64, from sender: LoopAddress,

@@ -43,6 +43,10 @@ final class ClusterNode {
     var handover: Handover?
     /// Nil on a member's machine.
     var guest: ClusterGuest?
+    /// The node's `--interruption-wait`.
+    var interruptionWait = Interval.milliseconds(400)
+    /// The number of its forwarded requests that no owner has answered.
+    var failedRequests = 0
     /// The version of an upgraded node, which is above the oldest even if no message is new.
     static let upgradedVersion = max(PeerVersions.latest, PeerVersions.oldest + 1)
     /// The newest peer protocol version of the installed release; it changes only at a start.

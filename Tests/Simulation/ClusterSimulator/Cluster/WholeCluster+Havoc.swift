@@ -157,7 +157,10 @@ extension WholeCluster {
             for loop in other.loops {
                 let owner = LoopAddress(
                     machine: node.index, bootID: other.bootID, loop: loop.number)
-                for link in loop.links where link.receiver == index && link.state == .open {
+                for link in loop.links
+                where link.state == .open
+                    && (link.receiver == index || link.entrance?.machine == index)
+                {
                     guard
                         case .delivered(let delay) = world.network.fate(
                             from: index, to: node.index, at: world.now)

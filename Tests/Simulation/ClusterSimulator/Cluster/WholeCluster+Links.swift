@@ -39,13 +39,17 @@ extension WholeCluster {
         }
     }
 
-    private mutating func open(_ link: ClusterLink, _ owner: LoopAddress) {
+    /// Begins an attempt to open a link.
+    mutating func open(
+        _ link: ClusterLink, _ owner: LoopAddress, through entrance: LoopAddress? = nil
+    ) {
+        (link.entrance, link.triesDirect) = (entrance, false)
         link.connection += 1
         link.lostWriteEnds = 0
         link.state = .greeting
         let event = LinkEvent(
             owner: owner, link: link, connection: link.connection, kind: .hello)
-        if let delay = delivery(from: owner.machine, to: link.receiver) {
+        if let delay = delivery(link, from: owner.machine, to: link.receiver) {
             world.schedule(.link(event), after: delay)
         }
         retry(link, owner)
@@ -58,6 +62,12 @@ extension WholeCluster {
     }
 
     /// Returns the delay of a message that is never retransmitted, or nil if it is lost.
+    private mutating func delivery(_ link: ClusterLink, from sender: Int, to receiver: Int)
+        -> Int64?
+    {
+        travel(link, from: sender, to: receiver) { $0.delivery(from: $1, to: $2) }
+    }
+
     private mutating func delivery(from sender: Int, to receiver: Int) -> Int64? {
         guard sender != receiver else { return delays.within(10_000...100_000) }
         switch world.network.fate(from: sender, to: receiver, at: world.now) {
@@ -92,7 +102,8 @@ extension WholeCluster {
             link.leaps = nodes[event.owner.machine].leaps
             loop.router.linkOpened(
                 link.number, clock: clock,
-                heardAt: self.clock(of: event.owner.machine))
+                heardAt: self.clock(of: event.owner.machine), isTunnel: link.entrance != nil)
+            if link.entrance != nil { world.coverage.add(.tunnelsOpened) }
             try carryOut(loop)
         case .closed:
             try drop(link, loop)
@@ -110,7 +121,7 @@ extension WholeCluster {
         guard let process = nodes[receiver].process, !postpone(action, for: receiver),
             nodes[receiver].id == event.link.member,
             negotiate(from: event.owner.machine, to: receiver) != nil,
-            let delay = delivery(from: receiver, to: event.owner.machine)
+            let delay = delivery(event.link, from: receiver, to: event.owner.machine)
         else { return }
         var answer = event
         answer.kind = .welcome(
@@ -162,7 +173,9 @@ extension WholeCluster {
 
     /// Resets the connection of a frame whose receiving process no longer exists.
     mutating func refuseConnection(_ frame: ClusterFrame) {
-        guard let delay = delivery(from: frame.receiver.machine, to: frame.sender.machine) else {
+        guard
+            let delay = delivery(frame.link, from: frame.receiver.machine, to: frame.sender.machine)
+        else {
             return
         }
         world.schedule(
@@ -176,7 +189,12 @@ extension WholeCluster {
     /// Returns the delay of a message on an open link.
     ///
     /// The kernel retransmits lost packets, so a message may arrive long after its timeout.
-    mutating func passage(from sender: Int, to receiver: Int) -> Int64? {
+    private mutating func passage(_ link: ClusterLink, from sender: Int, to receiver: Int) -> Int64?
+    {
+        travel(link, from: sender, to: receiver) { $0.passage(from: $1, to: $2) }
+    }
+
+    private mutating func passage(from sender: Int, to receiver: Int) -> Int64? {
         guard sender != receiver else { return delays.within(10_000...100_000) }
         switch world.network.fate(from: sender, to: receiver, at: world.now) {
         case .delivered(let delay), .doubled(let delay, _): return delay
@@ -208,9 +226,8 @@ extension WholeCluster {
         let (address, node) = (loop.address, nodes[loop.address.machine])
         var givenUpAt = world.now
         var operations: [ClusterOperation] = []
-        // Hand-off and backup frames use their own identifiers.
         let isStream = header.kind == .handOff || header.kind == .backup
-        if !isStream,
+        if header.kind.isRequest,
             let request = loop.router.request(header.identifier, over: link.number)
         {
             let left = request.deadline.nanoseconds - clock(of: address.machine).nanoseconds
@@ -223,7 +240,7 @@ extension WholeCluster {
         } else if header.kind == .request {
             world.coverage.add(.timeQuestions)
         }
-        guard let delay = passage(from: address.machine, to: link.receiver) else {
+        guard let delay = passage(link, from: address.machine, to: link.receiver) else {
             if operations.contains(where: { !$0.isPlainRead }) { link.lostWriteEnds = givenUpAt }
             guard isStream else { return }
             // On a stream, everything after a lost message is lost too, so drop the link.
@@ -286,7 +303,7 @@ extension WholeCluster {
 
     /// Sends answer frames back to the requesting member.
     mutating func send(_ bytes: [UInt8], to peer: ClusterPeer, _ address: LoopAddress) {
-        guard let delay = passage(from: address.machine, to: peer.sender.machine) else {
+        guard let delay = passage(peer.link, from: address.machine, to: peer.sender.machine) else {
             return lose(bytes, of: peer)
         }
         let arrival = max(world.now + delay, peer.link.lastReturn)

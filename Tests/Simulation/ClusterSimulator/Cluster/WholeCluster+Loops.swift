@@ -64,6 +64,10 @@ extension WholeCluster {
             return wake(address, after: loop.sleepsUntil - world.now)
         }
         if loop.turns == 0 { tightenLimits(of: loop) }
+        // The drills that cut off members expect the default wait.
+        loop.router.interruptionWait =
+            isAtPeace && !loop.host.isGuest
+            ? .milliseconds(400) : nodes[address.machine].interruptionWait
         enter(loop, process)
         checkForStall(loop)
         advise(loop)

@@ -154,6 +154,11 @@ struct WholeCluster {
         assignItemFiles()
         assignReleases()
         addGuests()
+        var waits = SeededGenerator(seed: options.seed, purpose: 62)
+        for node in nodes.withGuests {
+            let choices: [Int64] = node.guest == nil ? [400, 400, 900, 3_500] : [400, 900, 3_500]
+            node.interruptionWait = .milliseconds(waits.pick(choices) ?? 400)
+        }
     }
 
     /// Draws small limits and short timeouts, so that a short run reaches all of them.

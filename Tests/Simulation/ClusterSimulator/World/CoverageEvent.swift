@@ -77,7 +77,7 @@ public enum CoverageEvent: Int, CaseIterable, Sendable {
     case repliesHeld, writesBackedUp, backupReads, backupsStuck, backupMessagesDelayed
     case valuesDemoted, valuesRead, valuesLoaded, valuesLost, flashStalls, flushesDuringReads
     case guestsStarted, guestsCloned, guestsKilled, guestsStopped, guestsPaused, guestLinksLost
-    case guestCopies
+    case guestCopies, guestsInterrupted, tunnelsOpened
     case valuesMoved, changesDuringMoves, flushesDuringMoves, movesCutShort
     case machinesLostWithBackups, ownersLostWithWrites, discardedKeysBackedUp, backupNodesLagging
     /// Machines that were lost during a planned event, and writes that were sent again.
@@ -192,6 +192,6 @@ extension CoverageEvent {
     /// The events that runs with guests must meet.
     public static let guests: [CoverageEvent] = [
         .guestsStarted, .guestsCloned, .guestsKilled, .guestsStopped, .guestsPaused,
-        .guestLinksLost, .guestCopies,
+        .guestLinksLost, .guestCopies, .guestsInterrupted, .tunnelsOpened,
     ]
 }

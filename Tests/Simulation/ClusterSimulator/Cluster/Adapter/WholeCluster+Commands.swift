@@ -126,6 +126,9 @@ extension WholeCluster {
         _ frame: ClusterFrame, from peer: ClusterPeer, _ loop: ClusterLoop
     ) throws(Finding) {
         guard !isWithheld(frame) else { return }
+        if frame.header.kind == .reach, case let member = NodeID(frame.header.identifier) {
+            peer.questions[member] = peer.questions[member] ?? world.now
+        }
         let start = loop.reply.bytes.count
         do {
             try frame.payload.withUnsafeBytes {

@@ -32,6 +32,7 @@ extension WholeCluster {
             case .resume(let number): resume(number, loop)
             case .reply(let number): try sendReplies(number, loop)
             case .finished(let request):
+                if request.result != .answered { nodes[loop.address.machine].failedRequests += 1 }
                 if request.result == .silent { world.coverage.add(.forwardsGivenUp) }
                 if request.result == .refused { world.coverage.add(.ownersUnreachable) }
             case .connect(let number): connect(number, loop)
@@ -40,6 +41,14 @@ extension WholeCluster {
                 if let link = loop.slots[number] { tellClosed(link, loop.address) }
             case .hangUp(let number):
                 if let link = loop.slots[number] { try drop(link, loop) }
+            case .retry(let number):
+                guard let link = loop.slots[number], link.state != .open, !link.isBlocked else {
+                    continue
+                }
+                open(link, loop.address)
+            case .tunnel(let number, let node):
+                if let link = loop.slots[number] { tunnel(link, through: node, loop) }
+            case .tryDirect(let number): loop.slots[number]?.triesDirect = true
             }
         }
     }
@@ -54,7 +63,9 @@ extension WholeCluster {
         while progress.hasReplies {
             progress = loop.router.takeReplies(of: number, into: &output)
         }
-        write(Array(output.unsafeBytes), to: number, loop)
+        let bytes = Array(output.unsafeBytes)
+        if case .peer(let peer)? = loop.ends[number] { try judgeReach(in: bytes, to: peer, loop) }
+        write(bytes, to: number, loop)
         if progress.mustClose, case .client(let connection)? = loop.ends[number] {
             world.coverage.add(.connectionsCut)
             try close(connection, loop, isCut: true)

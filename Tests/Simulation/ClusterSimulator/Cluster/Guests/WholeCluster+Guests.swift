@@ -90,6 +90,7 @@ extension WholeCluster {
         {
             try offer(topology, to: node, process)
         }
+        tryDirectWays(of: process)
         try judgeCopies(ofGuest: node)
         if !isAtPeace { try disturbGuest(node, process) }
     }
@@ -255,7 +256,25 @@ extension WholeCluster {
 
     /// Checks that the guests of a healed cluster have its table and serve, and then stops them.
     mutating func retireGuests() throws(Finding) {
-        guard options.usesGuests, let epoch = topologies.keys.max() else { return }
+        guard options.usesGuests else { return }
+        try awaitGuests()
+        if let guest = havoc.pick(Array(nodes.guests)) {
+            // A new process has no tunnels, and no backoff from earlier ones.
+            stop(guest.index, losingPower: false, forHowLong: 0)
+            try awaitGuests()
+            try drillNetwork(of: guest)
+        }
+        for node in nodes.guests {
+            node.guest?.isRetired = true
+            stop(node.index, losingPower: false, forHowLong: 0)
+        }
+        // Their last requests and leases must not disturb the drills.
+        try run(until: world.now + 1_500_000_000)
+        try settle(within: ClusterSimulation.tables, "a cluster does not miss its guests")
+    }
+
+    private mutating func awaitGuests() throws(Finding) {
+        guard let epoch = topologies.keys.max() else { return }
         let end = world.now + ClusterSimulation.tables
         for node in nodes.guests {
             while node.process.map({ isServing($0, on: node, since: epoch) }) != true {
@@ -265,13 +284,6 @@ extension WholeCluster {
                 try run(until: world.now + 10_000_000)
             }
         }
-        for node in nodes.guests {
-            node.guest?.isRetired = true
-            stop(node.index, losingPower: false, forHowLong: 0)
-        }
-        // Their last requests and leases must not disturb the drills.
-        try run(until: world.now + 1_500_000_000)
-        try settle(within: ClusterSimulation.tables, "a cluster does not miss its guests")
     }
 
     private func isServing(_ process: ClusterProcess, on node: ClusterNode, since epoch: UInt64)
