@@ -16,6 +16,12 @@ public struct NodeHealth: Equatable, Sendable {
     public var (flashBytes, flashLimitBytes) = (0, 0)
     /// The flash file's latest problem, as the end of a sentence; empty if it has none.
     public var flashProblem = ""
+    /// The size of the backed-up items, including those that the node holds for others.
+    public var backupBytes = 0
+    /// The size up to which backed-up items are not evicted; nil from Kiln 0.4.0.
+    public var reserveBytes: Int?
+    /// The backed-up items that the node's process has evicted.
+    public var backupEvictions = 0
 
     /// Creates a report without any problem.
     public init() {}
@@ -55,5 +61,8 @@ extension NodeHealth: ProtobufMessage {
         try fields.count(10, &flashBytes)
         try fields.count(11, &flashLimitBytes)
         try fields.string(12, &flashProblem, limit: CoherenceMessage.wordLimit)
+        try fields.count(20, &backupBytes)
+        try fields.count(21, &reserveBytes)
+        try fields.count(22, &backupEvictions)
     }
 }

@@ -123,6 +123,7 @@ extension Store {
         info.pointee.liveItems &+= 1
         counts.liveBytes &+= bytes
         counts.totalItems &+= 1
+        countReserved(fresh, sign: 1)
         if let old {
             let oldPosition = Index.position(old.word)
             Index.setPosition(old.word, position)
@@ -173,11 +174,11 @@ extension Store {
 
     /// Counts the index's size against the memory limit, in batches rather than per bucket.
     mutating func chargeIndex() {
-        let growth = index.bytes - chargedIndexBytes
+        let growth = index.bytes - index.chargedBytes
         guard abs(growth) >= Self.indexChargeBytes else { return }
         index.publishGeometry()
         source.charge(growth)
-        chargedIndexBytes += growth
+        index.chargedBytes += growth
     }
 
     /// The number of bytes by which the index's size changes before that is reported to the pool.

@@ -66,6 +66,7 @@ public struct Store: ~Copyable {
     var clearing = Clearing()
     var compaction = Compaction()
     var flash = FlashTier()
+    var reserve = Reserve()
     var spareSlots: [UInt32] = []
     /// The clock that segments age by: the bytes allocated for new items, plus one per queuing.
     var nextSequence: UInt64 = 1
@@ -75,7 +76,6 @@ public struct Store: ~Copyable {
     var scanHold = ScanHold()
     var usedBytes = 0
     var counts = StoreStatistics()
-    var chargedIndexBytes = 0
     var evictionLog: EvictionLog?
     /// A sample of recently evicted keys, used to attribute evictions to prefixes.
     public var evictedKeys = SampledKeys(limit: 64)

@@ -332,13 +332,14 @@ public enum CacheNodeMain {
         _ = shared.reloadSecrets(configuration)
     }
 
-    /// Applies the settings that can change at run time: ``LiveSettings``, memory limit, log level.
+    /// Applies the settings that can change at run time: ``LiveSettings``, memory, log level.
     private static func adopt(_ configuration: NodeConfiguration, _ shared: NodeShared) {
         let connections = try? raiseDescriptorLimit(for: configuration)
         shared.live.adopt(configuration, connections: connections ?? shared.connectionLimit)
         if let connections { warn(ofConnections: connections, configuration, shared.logger) }
         shared.verbosity.value = configuration.verbosity
         let (limit, shards) = (configuration.memoryLimitBytes, shared.shards)
+        shards.pool.setReserve(percent: configuration.cluster?.backupReservePercent ?? 0)
         if shards.setLimit(limit, shared.logger) { return }
         // A limit above the machine's memory is probably a typo, so it is rejected, not clamped.
         shared.logger.warning(

@@ -6,6 +6,7 @@ internal import DataPlane
 internal import Glibc
 internal import Handover
 internal import Logging
+internal import NodeControl
 internal import NodeMemory
 internal import NodeTransport
 internal import Primitives
@@ -136,6 +137,7 @@ struct ShardTable: Sendable {
             limitBytes: limit, geometry: geometry, slotCount: shape.slots(for: limit),
             shardCount: shards, largestItemBytes: configuration.itemSizeLimitBytes,
             pageBytes: MemoryShape.pageBytes)
+        slots.reservePercent = configuration.cluster?.backupReservePercent ?? 0
         var remains: [InheritedSegments] = []
         if let file, file.isWarm {
             let end = file.header.slotEnd

@@ -48,6 +48,10 @@ public struct ClusterConfiguration: Equatable, Sendable {
     public var interruptionWaitMilliseconds = InterruptionWait.milliseconds.lowerBound
     /// True if a node that stopped in order is not expected back (`--ignore-stopped-nodes`).
     public var ignoresStoppedNodes = false
+    /// The percentage of the memory in which backed-up items are not evicted (`--backup-reserve`).
+    public var backupReservePercent = 25
+    /// The allowed percentages; indexes and buffers may take the other half of the memory.
+    public static let backupReserveRange = 0...50
     /// True if the items are in a file after a stop.
     package var keepsItems = false
 
@@ -76,6 +80,7 @@ public struct ClusterConfiguration: Equatable, Sendable {
         try check(
             "--interruption-wait (in milliseconds)", interruptionWaitMilliseconds,
             InterruptionWait.milliseconds)
+        try check("--backup-reserve", backupReservePercent, Self.backupReserveRange)
         try check("--bootstrap-expect", bootstrapExpect, 0...64)
         if let port = peerListen?.port { try check("--peer-listen", port, 0...65_535) }
         guard bootstrapExpect == 0 || !join.isEmpty || bootstrapExpect == 1 else {

@@ -70,6 +70,7 @@ package final class SharedPool: Sendable {
             isOvercommitted: { self.state.withLock { $0.pool.mustGiveBack(shard) } })
         source.request = { self.acquire($0, shard: shard, $1) }
         source.exceedsShare = { self.state.withLock { $0.pool.exceedsShare(shard) } }
+        source.chargeReserve = { bytes in self.state.withLock { $0.pool.chargeReserve(bytes) } }
         source.reportLoss = { self.report($0) }
         if let saved = file?.saved {
             source.nextArrival = { saved.next(for: shard) }
@@ -216,6 +217,12 @@ package final class SharedPool: Sendable {
     }
 
     package var limitBytes: Int { state.withLock { $0.pool.limitBytes } }
+
+    /// The size up to which backed-up items are not evicted.
+    package var reserveLimitBytes: Int { state.withLock { $0.pool.reserveLimitBytes } }
+
+    /// Sets that size as a percentage of the memory limit.
+    package func setReserve(percent: Int) { state.withLock { $0.pool.reservePercent = percent } }
 
     /// The bytes of free memory between segments that the process still holds.
     package var gapBytes: Int { state.withLock { $0.pool.gapBytes } }

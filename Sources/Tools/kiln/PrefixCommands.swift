@@ -86,7 +86,8 @@ struct UsageCommand: ParsableCommand {
         abstract: "Show memory use by key prefix.",
         discussion: """
             Keys are grouped by prefix. A prefix ends at a colon, unless the nodes set another \
-            delimiter with -D. The numbers cover all nodes and are estimated from recent samples.
+            delimiter with -D. Without one it ends at a dot or a slash, and the remaining keys are \
+            "other". The numbers cover all nodes and are estimated from recent samples.
             """)
 
     @Argument(

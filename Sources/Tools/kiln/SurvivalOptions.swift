@@ -45,6 +45,13 @@ struct SurvivalOptions: ParsableArguments {
 
     @Option(
         help: ArgumentHelp(
+            "Backed-up items are not evicted while they take less than this percentage of -m, from"
+                + " 0 through 50. Other items use what they leave. (default: 25)",
+            valueName: "percent"))
+    var backupReserve: Int?
+
+    @Option(
+        help: ArgumentHelp(
             "Write evicted values of up to 8 MiB to this file on an SSD, and serve them"
                 + " from there. The size ends in m, g or t: /var/lib/kiln/flash:500g.",
             valueName: "path:size"))
@@ -66,6 +73,12 @@ struct SurvivalOptions: ParsableArguments {
             throw ValidationError(
                 "--flash-min-size must be from \(range.lowerBound) through \(range.upperBound)")
         }
+        if let backupReserve, case let range = ClusterConfiguration.backupReserveRange,
+            !range.contains(backupReserve)
+        {
+            throw ValidationError(
+                "--backup-reserve must be a percentage from 0 through \(range.upperBound)")
+        }
         guard backups.count <= BackupList.limit else {
             throw ValidationError(
                 "--backup is given \(backups.count) times; the limit is \(BackupList.limit)")
@@ -77,6 +90,7 @@ struct SurvivalOptions: ParsableArguments {
         guard backups.isEmpty || node.cluster != nil else {
             throw ValidationError("--backup needs a cluster: add --join or --bootstrap-expect")
         }
+        if let backupReserve { node.cluster?.backupReservePercent = backupReserve }
         node.memoryFile = memoryFile
         node.saveFile = saveTo
         guard flash == nil || node.evicts else {

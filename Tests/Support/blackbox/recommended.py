@@ -131,15 +131,16 @@ class NearService(Service):
 class RecommendedCluster(Cluster):
     """The nodes n0, n1 and so on, with TLS, accounts, a cluster key and memory files.
 
-    `backups` and `init` are for `kiln init`. `flags` are added to each node's command line, and `{node}` in one becomes
-    the node's name. `node.kill()` leaves a node down; `crash` also restarts it as its unit does.
+    `backups` and `init` are for `kiln init`. No key is backed up unless `backups` names prefixes, or is None for the
+    default ones. `flags` are added to each node's command line, and `{node}` in one becomes the node's name.
+    `node.kill()` leaves a node down; `crash` also restarts it as its unit does.
     """
 
     def __init__(
         self,
         count: int = 3,
         *flags: str,
-        backups: Sequence[str] = (),
+        backups: Sequence[str] | None = (),
         init: Sequence[str] = (),
         threads: int = 2,
         memory: int = 64,
@@ -155,14 +156,16 @@ class RecommendedCluster(Cluster):
         try:
             self.network = Network(count)
             self._cleanup.callback(self.network.close)
-            choices = [*init, "--memory", str(memory), *(f"--backup={pattern}" for pattern in backups)]
+            choices = [*init, "--memory", str(memory), *(f"--backup={pattern}" for pattern in backups or ())]
+            if backups is not None and not backups:
+                choices.append("--no-backup")
             self._init(*(f"n{number}={Network.address(number)}" for number in range(count)), *choices)
             for number in range(count):
                 self._install(f"n{number}", number, f"n{number}", "kiln")
             for number in range(count):
                 self.nodes.append(self._start(number))
             Cluster.await_ring(self, count)
-            if backups and count > 1:
+            if count > 1 and (backups or backups is None):
                 self.await_backups()
         except BaseException:
             self.stop()

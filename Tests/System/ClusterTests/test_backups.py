@@ -259,7 +259,8 @@ def test_flushes_reach_the_backups(recommended):
 
 
 def test_a_full_backup_node_keeps_the_items_that_are_read(recommended):
-    with recommended(backups=["session:*"], threads=1) as cluster:
+    # Without a reserve, as beyond it, the items compete with the others.
+    with recommended(3, "--backup-reserve", "0", backups=["session:*"], threads=1) as cluster:
         entry = cluster.nodes[0]
         fill(entry, SESSIONS)
         with entry.connect() as client:

@@ -42,6 +42,18 @@ def test_a_member_shows_the_settings_of_its_cluster() -> None:
         assert running(cluster.nodes[1])["advertise"] == ("127.0.0.1", "default")
 
 
+def test_the_rows_of_usage_add_up_to_the_total() -> None:
+    with Server("kiln") as node, node.connect() as client:
+        keys = [b"row:1.5", b"memc.sess.key.a1", b"memc.sess.key.b2", b"LIMITER/10.0.0.1", b"d41d8cd9", b"0cc1-75b9"]
+        assert {client.set(key, b"v" * 100) for key in keys} == {b"STORED"}
+        usage = wait_until(lambda: found if (found := report(node, "usage"))["items"] == 6 else None, "all are sampled")
+        counts = {part["prefix"]: part["items"] for part in usage["parts"]}
+        assert counts == {"row:": 1, "memc.sess.key.": 2, "LIMITER/": 1}
+        assert usage["other"]["bytes"] + sum(part["bytes"] for part in usage["parts"]) == usage["bytes"]
+        assert output(node, "usage").splitlines()[-1].split()[:2] == ["other", "2"]
+        assert report(node, "usage", "memc.sess.key.")["other"]["items"] == 2
+
+
 def test_usage_counts_backups_but_no_copies_of_hot_keys() -> None:
     with Cluster([1, 1], "--backup", "session:*") as cluster:
         holder = cluster.nodes[1 - cluster.owner("hot:1")]

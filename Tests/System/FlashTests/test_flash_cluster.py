@@ -14,6 +14,8 @@ from blackbox.waiting import wait_until
 from test_backups import backup, keys_of, protect
 
 KEYS = flash.names("session:", 900)
+#: Lets backed-up values go to flash, as they do beyond their reserve.
+NO_RESERVE = ("--backup-reserve", "0")
 
 
 class FlashCluster(Cluster):
@@ -46,7 +48,7 @@ def test_values_move_to_a_node_that_joins_and_from_one_that_drains() -> None:
 
 
 def test_a_backup_has_the_values_that_were_on_flash_and_serves_them_from_its_own() -> None:
-    with FlashCluster([1, 1, 1]) as cluster:
+    with FlashCluster([1, 1, 1], *NO_RESERVE) as cluster:
         fill(cluster)
         victim = (cluster.leader() + 1) % 3
         entry = cluster.nodes[cluster.leader()]
@@ -58,6 +60,18 @@ def test_a_backup_has_the_values_that_were_on_flash_and_serves_them_from_its_own
         assert flash.missing(entry, lost[::2]) == []
         cluster.await_ring(2)
         assert flash.missing(entry, KEYS) == []
+
+
+def test_values_within_the_reserve_return_from_flash_and_stay_in_memory() -> None:
+    with FlashCluster([1]) as cluster:
+        node, keys = cluster.nodes[0], KEYS[:200]
+        flash.store(node, keys)
+        flash.evict(node, [node])
+        assert backup(node, "session:*").returncode == 0
+        wait_until(lambda: flash.number(node, "extstore_objects_read") == len(keys), "the values are read back")
+        flash.evict(node, [node])
+        assert flash.missing(node, keys) == []
+        assert flash.number(node, "extstore_objects_read") == len(keys)
 
 
 @pytest.mark.skipif(not can_stall(Path(tempfile.gettempdir())), reason="needs root and the blkio cgroup")
@@ -91,7 +105,7 @@ def test_copying_more_values_than_memory_holds_evicts_no_small_item() -> None:
 
 
 def test_a_backup_node_rewrites_a_value_that_is_in_use_before_its_log_passes_it() -> None:
-    with FlashCluster([1, 1, 0], "--backup", "session:*") as cluster:
+    with FlashCluster([1, 1, 0], "--backup", "session:*", *NO_RESERVE) as cluster:
         owner, entry, owners = cluster.nodes[0], cluster.nodes[2], cluster.nodes[:2]
         protect(entry)
         keys = keys_of(cluster, 0, KEYS[:100])
@@ -107,7 +121,7 @@ def test_a_backup_node_rewrites_a_value_that_is_in_use_before_its_log_passes_it(
 
 
 def test_a_value_that_was_read_once_is_sent_to_its_backup_node_only_once_more() -> None:
-    with FlashCluster([1, 1], "--backup", "session:*") as cluster:
+    with FlashCluster([1, 1], "--backup", "session:*", *NO_RESERVE) as cluster:
         protect(cluster.nodes[0])
         fill(cluster)
         assert flash.missing(cluster.nodes[0], KEYS) == []
@@ -126,7 +140,7 @@ def test_a_backup_node_that_restarts_with_another_file_gets_its_copies_again(tmp
         def launch(self, number: int, flags: list[str]) -> Node:
             return Node(*flags, "-m", str(flash.MEMORY), "--config", configure(number, "96m"))
 
-    with Configured([1, 1, 0], "--backup", "session:*") as cluster:
+    with Configured([1, 1, 0], "--backup", "session:*", *NO_RESERVE) as cluster:
         owner, keeper, entry = cluster.nodes
         keys = keys_of(cluster, 0, KEYS)
         flash.store(entry, keys)

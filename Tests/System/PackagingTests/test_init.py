@@ -1,5 +1,6 @@
 """The files that `kiln init` writes, and the input that it refuses. test_production.py runs the clusters."""
 
+import re
 import shlex
 import subprocess
 import sys
@@ -7,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from blackbox.servers import kiln_binary
+from blackbox.servers import REPOSITORY, kiln_binary
 
 
 def init(folder: Path, arguments: str, code: int = 0) -> str:
@@ -37,6 +38,15 @@ def test_files_are_private_and_machines_get_no_secrets_of_the_administrator(clus
         assert [name for name, text in files.items() if files[secret].strip() in text] == [secret]
 
 
+def test_the_default_backups_are_announced_and_are_those_of_the_manual(tmp_path: Path) -> None:
+    output = init(tmp_path, "a b")
+    prefixes = re.findall(r"(?m)^backup = (.*)$", (tmp_path / "kiln-cluster/a/kiln.conf").read_text())
+    assert 0 < len(prefixes) <= 8 and re.findall(r"(?m)^  (\S+\*)  \(", output) == prefixes
+    assert all(words in output for words in ("--no-backup", "cached_db", "errors instead of misses"))
+    recipes = re.findall(r"(?m)^\|.*\|(.*)\|$", (REPOSITORY / "docs/operating/backups.md").read_text())
+    assert sorted(re.findall(r"`(\S+\*)`", " ".join(recipes))) == sorted(prefixes)
+
+
 def test_each_cluster_has_its_own_secrets(cluster: Path) -> None:
     init(cluster.parent, "cache1 --directory other")
     assert not contents(cluster / "admin").items() & contents(cluster.parent / "other/admin").items()
@@ -57,6 +67,12 @@ def test_the_install_scripts_pass_shellcheck(cluster: Path) -> None:
         ("a=fd00::1 b=fd00:0::2", ["listen = [fd00::1],127.0.0.1", "join = [fd00::1],[fd00::2]"], []),
         ("""a --backup ':1:s*' --backup '"#5% é*'""", ["backup = :1:s*", "backup = %22%235%25%20%C3%A9*"], []),
         ("a --encoded --backup 'a%2A*'", ["backup = a%2A*"], []),
+        ("a b", ["backup = :1:django.contrib.sessions.cache*", "backup = memc.sess.key.*"], []),
+        ("a b --backup 's*'", ["backup = s*"], ["memc.sess"]),
+        ("a b --no-backup", [], ["backup"]),
+        ("a b --server-list", [], ["backup"]),
+        ("a b --balancer c", [], ["backup"]),
+        ("a", [], ["backup"]),
     ],
 )
 def test_the_settings_are_valid(tmp_path: Path, arguments: str, present: list[str], absent: list[str]) -> None:
@@ -121,6 +137,7 @@ def test_adding_and_renewing_keep_what_is_there(cluster: Path) -> None:
         *((f"a --memory {size}", 64, "number of MiB") for size in ("1", "4g", "4194305")),
         ("a --backup session:", 64, "followed by *"),
         ("a --backup '*'", 64, "halves"),
+        ("a b --backup 'a*' --no-backup", 64, "either"),
         ("a --backup 'a*b*'", 64, "only at the end"),
         pytest.param(f"a --backup {'a' * 251}*", 64, "at most 250", id="long prefix"),
         pytest.param("a" + " --backup a*" * 17, 64, "the limit is 16", id="17 prefixes"),

@@ -45,13 +45,13 @@ def test_a_session_survives_a_killed_node_in_the_default_setup(machines: Machine
     assert machines.run("cd /etc/kiln; stat -c %U:%a cluster.key users node.pem", on="cache1") == "kiln:600\n" * 3
 
     machines.wait_for('"remaining_share":0,', f"{ADMIN} rebalance -o json")
-    machines.wait_for("succeeded", f"{APPLICATION} set session:1 logged-in && echo succeeded", on="web1")
+    machines.wait_for("succeeded", f"{APPLICATION} set memc.sess.key.1 logged-in && echo succeeded", on="web1")
     machines.run(f"{ADMIN} backup --wait --timeout {TIMEOUT}")
-    owner = re.findall(r"cache\d", machines.run(f"{ADMIN} ring locate session:1"))[0]
+    owner = re.findall(r"cache\d", machines.run(f"{ADMIN} ring locate memc.sess.key.1"))[0]
     survivor = "cache2" if owner == "cache1" else "cache1"
     machines.run("kill -KILL $(cat /run/kiln.pid)", on=owner)
     machines.wait_for("dead", f"{ADMIN} members --server {survivor} | grep {owner}")
-    machines.wait_for("logged-in", f"{APPLICATION} get session:1", on="web1")
+    machines.wait_for("logged-in", f"{APPLICATION} get memc.sess.key.1", on="web1")
 
     machines.run("systemctl start kiln", on=owner)
     machines.wait_for(verdict, CHECK)

@@ -43,6 +43,7 @@ import Testing
         (health.outcomes.withoutMemory, health.unreachable) = (7, [NodeID(8)])
         (health.certificateExpiry, health.flashBytes, health.flashLimitBytes) = (9, 10, 11)
         health.flashProblem = "is slow"
+        (health.backupBytes, health.reserveBytes, health.backupEvictions) = (12, 13, 14)
         account.load.health = health
         account.load.writeWaits = [.init(holder: NodeID(.max), writes: 0.5, nanoseconds: 1e5)]
         var key = CoherenceMessage.Account.Key([107, 0, 255])
@@ -88,6 +89,7 @@ import Testing
                   requests: 1 ownerless: 2 refused: 3 unanswered: 4 soft: 5 writes: 6
                   without_memory: 7 unreachable: 8 certificate_expiry: 9 flash_bytes: 10
                   flash_limit_bytes: 11 flash_problem: "is slow"
+                  backup_bytes: 12 reserve_bytes: 13 backup_evictions: 14
                 }
                 near {
                   memory_reads: 1.5 socket_reads: 2.5 forwarded_reads: 3.5 saved_bytes: 4.5

@@ -123,6 +123,35 @@ import Testing
         #expect(source.awaitedChange(of: hash(keys[0])) == nil && kept("unlisted") == nil)
     }
 
+    @Test func neitherNodeEvictsTheItemsUntilTheirPrefixIsRemoved() throws {
+        let (sessions, value) = (keys.prefix(200), String(repeating: "s", count: 400))
+        let page = [UInt8](repeating: 112, count: 3_000)
+        var number: UInt64 = 0
+        func turnOver(times: Int) throws {
+            for _ in 0..<times * 256 * ShardMemory.segmentBytes / page.count {
+                number += 1
+                let key = Array("page:\(number)".utf8)
+                for side in [owner, keeper] {
+                    try side.shard.store.put(
+                        key.span.bytes, hash: KeyHash(of: key.span.bytes), value: page.span.bytes,
+                        attributes: ItemAttributes(version: Version(epoch: 9, counter: number)),
+                        at: side.now.instant)
+                }
+            }
+        }
+        try begin()
+        for key in sessions { set(key, value) }
+        settle()
+        try turnOver(times: 2)
+        #expect(sessions.allSatisfy { kept($0) == value && owner.picture(of: $0) != nil })
+        let removed = try #require(try backedUp.backingUp(adding: [], removing: [Array("s:".utf8)]))
+        try install(removed.reviewingBackups(after: backedUp))
+        for side in [owner, keeper] {
+            let counts = side.shard.store.reserveStatistics
+            #expect(side.statistics.evictions > 0 && counts == ReserveStatistics())
+        }
+    }
+
     @Test func aKeyIsSentOnceWithItsLatestState() throws {
         try begin()
         for value in ["1", "2", "3"] { set(keys[0], value) }

@@ -84,7 +84,7 @@ private final class TestPool: Sendable {
     }
 
     var source: SegmentSource {
-        SegmentSource(
+        var source = SegmentSource(
             acquire: { count in
                 let first = self.pool.withLock { $0.acquire(count, shard: 0) }
                 if let first { self.memory.soil(first, count: count) }
@@ -95,6 +95,9 @@ private final class TestPool: Sendable {
             },
             charge: { bytes in self.pool.withLock { $0.charge(bytes) } },
             isOvercommitted: { self.pool.withLock { $0.isOvercommitted } })
+        pool.withLock { $0.reservePercent = 25 }
+        source.chargeReserve = { bytes in self.pool.withLock { $0.chargeReserve(bytes) } }
+        return source
     }
 }
 

@@ -173,12 +173,15 @@ extension Store {
     }
 
     private func checkIndex(_ location: SourceLocation) {
-        var words = 0
+        var (words, reservedBytes) = (0, 0)
         for bucket in 0..<index.bucketCount {
             index.forEach(bucket: bucket) { word in
                 words += 1
                 let position = Index.position(word)
                 let layout = layout(at: position)
+                if reserve.covers(layout) {
+                    reservedBytes += layout.bytes + (layout.flashValue?.place.count ?? 0)
+                }
                 check(layout.isLive, "the index points to a dead item", location)
                 check(
                     index.find(mixedHash(of: layout), at: position) == word,
@@ -186,6 +189,9 @@ extension Store {
             }
         }
         check(words == index.itemCount, "index words", location)
+        check(
+            reserve.recount != nil || reservedBytes == reserve.counts.bytes, "reserved bytes",
+            location)
     }
 }
 

@@ -97,6 +97,7 @@ final class TestPool: Sendable {
             isOvercommitted: { [self] in pool.withLock { $0.isOvercommitted } })
         source.request = { [self] in acquire($0, shard: shard, $1) }
         source.exceedsShare = { [self] in pool.withLock { $0.exceedsShare(shard) } }
+        source.chargeReserve = { [self] bytes in pool.withLock { $0.chargeReserve(bytes) } }
         source.nextArrival = { [self] in
             arrivals.withLock { $0.isEmpty ? .later : $0.removeFirst() }
         }

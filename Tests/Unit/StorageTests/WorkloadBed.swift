@@ -40,7 +40,7 @@ final class WorkloadBed {
         }
     }
 
-    func set(_ key: Int, bytes: Int, seconds: Int64 = 0) {
+    func set(_ key: Int, bytes: Int, seconds: Int64 = 0, maintains: Bool = true) {
         version += 1
         var attributes = ItemAttributes(version: Version(value: version))
         if seconds > 0 { attributes.expiry = Expiry(after: seconds, from: clock.now) }
@@ -52,7 +52,15 @@ final class WorkloadBed {
                     attributes: attributes, at: clock.now)
             } catch { Issue.record("key \(key) was not stored: \(error)") }
         }
-        if version % 200 == 0 { maintain() }
+        if maintains && version % 200 == 0 { maintain() }
+    }
+
+    func flush(_ prefix: [UInt8]) {
+        version += 1
+        for shard in shards {
+            shard.store.latestVersion = Version(value: version)
+            shard.store.flush(prefix, below: Version(value: version))
+        }
     }
 
     func touch(_ key: Int, seconds: Int64) {

@@ -21,6 +21,15 @@ public final class BackupPlan: Sendable {
 
     var isListed: Bool { id != nil }
 
+    /// The prefixes whose items this node protects from eviction; a near node has only copies.
+    ///
+    /// It is nil for a node that is not in the table, because that may get its items back.
+    var reservedPrefixes: [[UInt8]]? {
+        table.ownIndex.map {
+            table.topology.members[$0].isNear ? [] : table.topology.ring.backups.prefixes
+        }
+    }
+
     /// Collects the backups in `table` that involve this node's current process, `bootID`.
     public init(_ table: RoutingTable, bootID: UInt64) {
         let own = table.ownIndex.map { table.topology.members[$0] }

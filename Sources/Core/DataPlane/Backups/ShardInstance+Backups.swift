@@ -9,6 +9,7 @@ extension ShardInstance {
     public mutating func install(_ plan: BackupPlan) {
         guard plan.table.epoch > backups.sink.plan?.table.epoch ?? 0 else { return }
         backups.source.install(plan)
+        if let prefixes = plan.reservedPrefixes { store.setReservedPrefixes(prefixes) }
         if !plan.table.topology.hasBackupRoles { backups.receipts.removeAll(in: plan.table.epoch) }
         // Backups arrive later than they were written, so their versions tell nothing of the time.
         if backups.sink.install(plan) { versions.times.removeAll() }

@@ -13,6 +13,7 @@ extension Store {
     public mutating func maintain(at now: Instant) -> Bool {
         record?.latestVersion = latestVersion
         noteSnapshotReads(at: now)
+        let isTending = tendReserve(at: now)
         if stepReopening(at: now) { return true }
         sealEnded(at: now)
         if let slot = endedHead(at: now) ?? sweep(at: now) {
@@ -27,7 +28,7 @@ extension Store {
         if isOvercommitted { isShortOfMemory = true }
         let isShrinking = shrinkIndex()
         return isOvercommitted && configuration.evicts && releaseSomething(at: now) || isSweeping
-            || isCounting || isShrinking
+            || isCounting || isShrinking || isTending
     }
 
     /// Gives back some buckets of an oversized index if items need the memory; false if it did not.
@@ -35,9 +36,9 @@ extension Store {
         chargeIndex()
         isShortOfMemory = isShortOfMemory && index.wantsToShrink
         // Shrinking moves items to earlier buckets, which a scan or a sweep may have passed.
-        guard isShortOfMemory, flushSweep.bucket == nil, isKnownUniquelyReferenced(&scanHold) else {
-            return false
-        }
+        guard isShortOfMemory, flushSweep.bucket == nil, reserve.recount == nil,
+            isKnownUniquelyReferenced(&scanHold)
+        else { return false }
         for _ in 0..<Self.shrinkLimit where index.wantsToShrink {
             guard index.shrink() else { return false }
         }

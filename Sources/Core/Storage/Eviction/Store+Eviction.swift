@@ -14,8 +14,11 @@ public import Primitives
 extension Store {
     /// Evicts the least valuable items of one segment; false if there is nothing to evict.
     mutating func evict(at now: Instant) -> Bool {
-        if dropUnread() { return true }
-        if queues.referenceSlots * 2 > counts.slots && evictReferences(at: now) { return true }
+        guard !reserve.isSpent else { return false }
+        let hasSpared = spareUnread()
+        if !hasSpared && dropUnread() { return true }
+        let hasManyReferences = queues.referenceSlots * 2 > counts.slots
+        if hasManyReferences && !hasProtectedReferences && evictReferences(at: now) { return true }
         // Skip pinned segments, inspecting each only once.
         let end = nextSequence
         while let slot = nextToWeigh(before: end) {
@@ -23,10 +26,43 @@ extension Store {
                 requeue(slot)
                 continue
             }
-            if info(slot).pointee.isRun { weighRun(slot, at: now) } else { weigh(slot, at: now) }
+            let protected = protectedItems(in: slot, at: now)
+            if protected.bytes > (info(slot).pointee.isRun ? 0 : survivorBytes) {
+                keepProtected(protected, in: slot, at: now)
+            } else if info(slot).pointee.isRun {
+                weighRun(slot, at: now)
+            } else {
+                weigh(slot, protected, at: now)
+            }
             return true
         }
-        return sealForEviction() || dropArrival()
+        return sealForEviction() || dropArrival() || hasSpared
+    }
+
+    /// The bytes of a segment that may survive its eviction.
+    private var survivorBytes: Int { configuration.segmentBytes / 4 * 3 }
+
+    /// Requeues a segment whose protected items are too many to copy, and evicts its unread others.
+    private mutating func keepProtected(
+        _ protected: ProtectedItems, in slot: UInt32, at now: Instant
+    ) {
+        let known = info(slot).pointee
+        if known.liveItems > protected.count {
+            // This walk costs about as much as an eviction, and a put waits for four of those.
+            reserve.allowance -= configuration.segmentBytes
+            walk(slot) { store, item in
+                let frequency = Index.frequency(item.word)
+                if !store.isServed(item.layout, at: now) {
+                    store.end(item)
+                } else if frequency > 0 || store.reserve.covers(item.layout) {
+                    return Index.setFrequency(item.word, frequency / 2)
+                } else {
+                    store.drop(item, isMain: known.isMain, at: now)
+                }
+                store.discard(item)
+            }
+        }
+        requeueAsMain(slot)
     }
 
     /// Returns the next segment to evict, considering only sequence numbers below `end`.
@@ -98,13 +134,16 @@ extension Store {
     ///
     /// New items that survive start again from zero reads, because reads that follow a write
     /// closely say little about later ones.
-    private mutating func weigh(_ slot: UInt32, at now: Instant) {
+    private mutating func weigh(_ slot: UInt32, _ protected: ProtectedItems, at now: Instant) {
         counts.merges &+= 1
-        let known = info(slot).pointee
+        // Protected items stay whether they are read or not, so only the others are ranked.
+        var known = info(slot).pointee
+        known.liveItems -= UInt32(protected.count)
+        known.liveBytes -= protected.bytes
         let ranking = ItemRanking(
             meanBytes: known.meanBytes, sizeWeight: balance.sizeWeight, pass: counts.merges)
         var choice = MergeChoice(
-            histogram(of: slot, ranking, at: now), budget: configuration.segmentBytes / 4 * 3)
+            histogram(of: slot, ranking, at: now), budget: survivorBytes - protected.bytes)
         // Do not recycle new items, because those that are read only once would displace unread
         // ones.
         let isRecyclable = known.isMain && known.meanBytes >= Self.recycledItemBytes
@@ -112,14 +151,16 @@ extension Store {
             return recycle(slot)
         }
         balance.spared = 0
+        if protected.count > 0 { borrowSpares() }
         var (read, dropped, droppedBytes) = (0, 0, 0)
         walk(slot) { store, item in
             let (frequency, bytes) = (Index.frequency(item.word), item.layout.bytes)
-            read &+= min(1, frequency)
+            let isProtected = store.reserve.protects(item.layout)
+            if !isProtected { read &+= min(1, frequency) }
             let rank = ranking.rank(frequency, bytes: bytes, hash: item.mixed)
             if !store.isServed(item.layout, at: now) {
                 store.end(item)
-            } else if choice.keeps(rank: rank, bytes: bytes),
+            } else if isProtected || choice.keeps(rank: rank, bytes: bytes),
                 let target = store.target(for: bytes, ttlClass: Int(known.ttlClass), isMain: true)
             {
                 return store.move(item, to: target, frequency: known.isMain ? frequency / 2 : 0)
@@ -154,9 +195,14 @@ extension Store {
         spare(slot)
     }
 
-    /// Moves a segment or run to the end of its main queue.
+    /// Skips a segment or run whose items were read.
     private mutating func spare(_ slot: UInt32) {
         balance.spared += 1
+        requeueAsMain(slot)
+    }
+
+    /// Moves a segment or run to the end of its main queue.
+    private mutating func requeueAsMain(_ slot: UInt32) {
         dequeue(slot)
         info(slot).pointee.isMain = true
         enqueue(slot)
@@ -176,7 +222,9 @@ extension Store {
         var bytes = MergeChoice.Histogram(repeating: 0)
         let stride = max(1, Int(info(slot).pointee.liveItems) / 64)
         walk(slot, every: stride) { store, item in
-            guard store.isServed(item.layout, at: now) else { return }
+            guard store.isServed(item.layout, at: now), !store.reserve.protects(item.layout) else {
+                return
+            }
             let count = item.layout.bytes
             let rank = ranking.rank(Index.frequency(item.word), bytes: count, hash: item.mixed)
             bytes[rank] += count * stride
@@ -202,6 +250,7 @@ extension Store {
         if let now { counts.evictedSeconds = UInt64(Self.second(now) &- layout.accessSecond) }
         if !layout.wasFetched { counts.evictedUnfetched &+= 1 }
         if frequency > 0 { counts.evictedActive &+= 1 }
+        if reserve.isInUse && reserve.covers(layout) { reserve.counts.evictions &+= 1 }
         evictedKeys.offer(layout.key)
         evictionLog?.append(layout)
     }

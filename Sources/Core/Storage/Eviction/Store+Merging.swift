@@ -108,6 +108,7 @@ extension Store {
         info.pointee.liveItems += 1
         usedBytes &+= bytes
         counts.liveBytes &+= bytes
+        countReserved(fresh, sign: 1)
         if info.pointee.holdsReferences { flash.references &+= 1 }
     }
 
@@ -120,5 +121,6 @@ extension Store {
         source.pointee.liveItems &-= 1
         if source.pointee.holdsReferences { flash.references &-= 1 }
         counts.liveBytes &-= bytes
+        countReserved(item.layout, sign: -1)
     }
 }

@@ -73,7 +73,7 @@ extension Store {
             ? old.bytes <= Self.referenceLimit
             : ((least ?? sizes.lowerBound)...sizes.upperBound).contains(value.count)
                 && !Self.mayBeCounter(value)
-        guard isSuitable else { return false }
+        guard isSuitable, !reserve.protects(old) else { return false }
         var shape = ItemShape(
             keyCount: old.keyCount, valueCount: old.isReference ? value.count : 0,
             attributes: old.attributes, hasRoomForEnd: old.options.contains(.expiry))

@@ -83,6 +83,8 @@ struct Index {
     var split = 0
     var overflowNumbers: OverflowNumbers
     var itemCount = 0
+    /// The part of ``bytes`` that the pool counts against the memory limit.
+    var chargedBytes = 0
     /// True once the index has held a marker for an evicted, expired or flushed item.
     ///
     /// Until then, lookups skip the search for such markers.

@@ -45,6 +45,11 @@ public struct SegmentPool: Sendable {
     /// Unlike ``limitBytes``, this can't be exceeded even briefly.
     public var capacitySlots = Int.max
 
+    /// The percentage of the limit up to which reserved items are not evicted.
+    public var reservePercent = 0
+    /// The size of all shards' reserved items.
+    private var reservedBytes = 0
+
     private let largestItemBytes: Int
     private var held: [Int]  // Slots per shard.
     private var space: SlotSpace
@@ -137,6 +142,15 @@ public struct SegmentPool: Sendable {
         chargedBytes += bytes
         assert(chargedBytes >= 0, "more bytes were released than were charged: \(chargedBytes)")
         space.shrink(to: backingLimit)
+    }
+
+    /// The size up to which reserved items are not evicted.
+    public var reserveLimitBytes: Int { limitBytes * reservePercent / 100 }
+
+    /// Adds to the size of the reserved items, and returns true if that is below their limit.
+    public mutating func chargeReserve(_ bytes: Int) -> Bool {
+        reservedBytes += bytes
+        return reservedBytes < reserveLimitBytes
     }
 
     // MARK: Slots

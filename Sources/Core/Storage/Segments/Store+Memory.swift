@@ -200,6 +200,11 @@ extension Store {
     /// could otherwise get only by dropping values.
     private mutating func takeFirstFlashSpares() {
         flash.hasHadSpares = true
+        borrowSpares()
+    }
+
+    /// Takes the spare segments that a round of eviction may need, even beyond the limit.
+    mutating func borrowSpares() {
         let count = configuration.geometry.segmentSlots
         while spareSlots.count < flash.spares, let slot = request(count, .inExchange) {
             spareSlots.append(slot)
@@ -221,6 +226,7 @@ extension Store {
         let (before, isSegment) = (counts.slots, count == configuration.geometry.segmentSlots)
         if isSegment { sealEnded(at: now) }
         var asked = before
+        beginEvictions(for: count)
         noteSnapshotReads(at: now)
         repeat {
             // Keep one spare segment, because eviction and compaction copy items into it. Keep one
@@ -238,6 +244,7 @@ extension Store {
                 return leavingRoom(slot, at: now)
             }
         } while freeSomething(at: now)
+        if reserve.isSpent { return borrow(count, at: now) }
         while true {
             let isPaid = before - counts.slots >= count
             if let slot = request(count, isPaid ? .inExchange : .withinLimit) { return slot }
@@ -251,6 +258,18 @@ extension Store {
             if isSegment { return spare }
             give(spare, count: configuration.geometry.segmentSlots)
         }
+    }
+
+    /// Returns slots for a write that has met too many reserved items, even beyond the limit.
+    ///
+    /// If the system has no more pages, it evicts those items too.
+    private mutating func borrow(_ count: Int, at now: Instant) -> UInt32? {
+        if let slot = request(count, .withinLimit) { return slot }
+        guard !flash.isPromoting else { return nil }
+        if let slot = request(count, .inExchange) { return slot }
+        reserve.isWaived = true
+        defer { reserve.isWaived = false }
+        return makeRoom(count, at: now)
     }
 
     /// True if a segment that eviction would take next has a value that is being sent or received.
@@ -277,11 +296,12 @@ extension Store {
     /// store with flash keeps its spares, without which eviction would drop values.
     mutating func releaseSomething(at now: Instant) -> Bool {
         let before = counts.slots
+        beginEvictions(for: configuration.geometry.segmentSlots)
         noteSnapshotReads(at: now)
         while spareSlots.count <= flash.spares && freeSomething(at: now) {
             if counts.slots < before { return true }
         }
-        guard flash.device == nil || spareSlots.count > flash.spares,
+        guard flash.device == nil && !reserve.isSpent || spareSlots.count > flash.spares,
             let slot = spareSlots.popLast()
         else { return false }
         give(slot, count: configuration.geometry.segmentSlots)
@@ -290,7 +310,8 @@ extension Store {
 
     /// Does one round of expiry, compaction or eviction; false if nothing is left to free.
     ///
-    /// Repeated rounds end, because each one drops items or dead bytes, or lowers a read count.
+    /// Repeated rounds end, because each one drops items or dead bytes, lowers a read count, or
+    /// uses up some of the reserve's allowance.
     private mutating func freeSomething(at now: Instant) -> Bool {
         if flash.device != nil && !flash.hasHadSpares { takeFirstFlashSpares() }
         if freeEndedSegment(at: now) { return true }
@@ -348,6 +369,7 @@ extension Store {
         info.pointee.liveItems &-= 1
         if info.pointee.holdsReferences { flash.references &-= 1 }
         counts.liveBytes &-= bytes
+        countReserved(layout, sign: -1)
         freeIfEmpty(position.slot)
     }
 

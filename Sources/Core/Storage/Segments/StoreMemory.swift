@@ -89,6 +89,8 @@ public struct SegmentSource: Sendable {
     public var request: @Sendable (_ count: Int, SlotRequest) -> UInt32?
     /// Returns true if the store holds clearly more than the other shards.
     public var exceedsShare: @Sendable () -> Bool = { false }
+    /// Adds to the size of the node's reserved items, and returns true if they fit their share.
+    public var chargeReserve: @Sendable (_ bytes: Int) -> Bool = { _ in false }
     /// Returns the next segment read back from disk, if any.
     public var nextArrival: @Sendable () -> Arrival = { .over }
     /// Declines all further segments from disk.

@@ -15,6 +15,8 @@ struct ShardSummary: Sendable {
     var agedAt: Int64?
     /// The evictions of recently used items, and the period in which that count was last halved.
     var youngEvictions: (count: UInt64, period: Int64) = (0, 0)
+    /// The last second in which backed-up items were evicted for lack of a larger reserve.
+    var backupsEvictedAt: Int64?
     /// The sequence number up to which all prefix flushes have had their items removed.
     var sweptFlush = UInt64.max
 
@@ -61,6 +63,13 @@ extension NodeShared {
             count += store.evictions - min(store.evictions, former.statistics.store.evictions)
         }
         summary.youngEvictions = (count, period)
+        let reserve = summary.statistics.reserve
+        // If nearly the whole cache is backed up, its old items must make room like any others.
+        let isExpected =
+            (reserve.bytes - reserve.flashBytes) * 4 > store.liveBytes * 3
+            && store.evictedSeconds >= Self.youngSeconds
+        let hasEvicted = reserve.evictions > former.statistics.reserve.evictions
+        summary.backupsEvictedAt = hasEvicted && !isExpected ? second : former.backupsEvictedAt
         summaries[loop].value = summary
     }
 }

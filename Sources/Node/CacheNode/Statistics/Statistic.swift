@@ -6,6 +6,7 @@ internal import Storage
 struct ShardStatistics: Sendable {
     var commands = ShardCounters()
     var store = StoreStatistics()
+    var reserve = ReserveStatistics()
     var fills = FillLeases.Statistics()
     /// Events dropped because a shard's event log was full.
     var eventsDropped: UInt64 = 0
@@ -42,7 +43,8 @@ struct ShardStatistics: Sendable {
 extension ShardStatistics {
     init(of shard: inout ShardInstance) {
         self.init(
-            commands: shard.counters, store: shard.store.statistics, fills: shard.fills.statistics,
+            commands: shard.counters, store: shard.store.statistics,
+            reserve: shard.store.reserveStatistics, fills: shard.fills.statistics,
             eventsDropped: shard.events.dropped, indexBuckets: shard.store.bucketCount,
             keptItems: shard.keptItems)
     }

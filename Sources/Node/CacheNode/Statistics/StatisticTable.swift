@@ -259,6 +259,13 @@ extension Statistic {
             .metric(
                 "kiln_backup_held_replies", "Replies that wait for the backup node's confirmation.")
         ),
+        Statistic(
+            .shard(\.reserve.bytes), .gauge, cluster: "backup_bytes",
+            .metric("kiln_backup_bytes", "Bytes of backed-up items, own or held for others.")),
+        Statistic(.shard(\.reserve.flashBytes), .gauge),
+        Statistic(
+            .shard(\.reserve.evictions), .counter, cluster: "backup_evictions",
+            .metric("kiln_backup_evictions_total", "Backed-up items that were evicted.")),
 
         // Near nodes
         Statistic(

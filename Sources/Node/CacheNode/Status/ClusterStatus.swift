@@ -35,15 +35,18 @@ struct StatusCheck: Equatable {
 struct ClusterStatus {
     /// The findings, in the order of their importance; every topic has at least one.
     let checks: [StatusCheck]
+    /// The members of the answer that `kiln backup` shows.
+    private let (reserves, sessions): ([JSONText], [JSONText])
 
     init(_ facts: StatusFacts) {
+        (reserves, sessions) = (facts.reserveRows, facts.sessionRows)
         if var check = facts.guestCheck {
             check.topic = "serving"
             checks = [check]
             return
         }
         let topics: [(String, [StatusCheck])] = [
-            ("serving", facts.serving), ("resilience", facts.resilience),
+            ("serving", facts.serving), ("resilience", facts.resilience + facts.sessionAdvice),
             ("freshness", facts.freshness), ("hot-keys", [facts.heat]),
             ("capacity", facts.capacity), ("versions", [facts.versions]),
             ("security", facts.security),
@@ -67,6 +70,8 @@ struct ClusterStatus {
         json.add("level", "\(verdict.level)")
         json.add("verdict", verdict.finding)
         json.add("checks", checks.map(Self.line(of:)))
+        json.add("reserves", reserves)
+        json.add("unprotected_sessions", sessions)
         return json
     }
 

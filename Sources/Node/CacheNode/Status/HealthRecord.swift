@@ -20,6 +20,8 @@ final class HealthRecord: Sendable {
     private let mask = Atomic<UInt64>(0)
     /// The costliest loss under the latest table for which it was computed.
     private let loss = Mutex<(epoch: UInt64, value: WorstLoss?)?>(nil)
+    /// The sessions without a backup that the latest status request has found.
+    let unprotectedSessions = Mutex<[SessionKeys.Match]>([])
 
     /// The bits that are 0 in the hash of a key whose writes are to be recorded.
     var writeMask: UInt64 { mask.load(ordering: .relaxed) }
@@ -90,6 +92,11 @@ extension NodeHealth {
         let silent = shared.health.unreachable.withLock { Set($0.values.joined()) }
         unreachable = Array(silent.sorted { $0.value < $1.value }.prefix(Self.unreachableLimit))
         certificateExpiry = shared.certificateExpiry
+        for reserve in shared.summaries.map(\.value.statistics.reserve) {
+            backupBytes += reserve.bytes
+            backupEvictions += Int(clamping: reserve.evictions)
+        }
+        reserveBytes = shared.shards.pool.reserveLimitBytes
         if let flash = shared.shards.flash {
             let counts = flash.statistics
             flashBytes = Int(clamping: counts.usedBytes)

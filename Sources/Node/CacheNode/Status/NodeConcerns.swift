@@ -22,6 +22,7 @@ struct NodeConcerns: OptionSet, Sendable {
     static let noLease = Self(rawValue: 512)
     static let duplicateWrites = Self(rawValue: 1_024)
     static let fullMemory = Self(rawValue: 16_384)
+    static let evictsBackups = Self(rawValue: 1 << 20)
     // These four describe how clients connect, and are no problems by themselves.
     static let remoteClients = Self(rawValue: 2_048)
     static let plainClients = Self(rawValue: 4_096)
@@ -68,6 +69,12 @@ extension NodeConcerns {
         if isFull { insert(.fullDisk) }
         if disk != .working { insert(disk == .full ? .diskOnReserve : .failingDisk) }
         let now = shared.clock.now
+        if let second = shared.summaries.compactMap(\.value.backupsEvictedAt).max(),
+            now.nanoseconds / 1_000_000_000 - second < NodeShared.youngSeconds,
+            shared.shards.pool.reserveLimitBytes > 0
+        {
+            insert(.evictsBackups)
+        }
         if cluster.lease.end <= now { insert(.noLease) }
         if shared.health.hasDuplicateWrites(at: now) { insert(.duplicateWrites) }
         let host = cluster.member.peer.host

@@ -48,6 +48,10 @@ extension StatusFacts {
                 of: .connectionLimit, "The connection limit is nearly reached on",
                 "Raise -c, or use fewer connections.")
             + warn(
+                of: .evictsBackups, "Backed-up items were evicted on",
+                "That happened within five minutes. If they exceed their reserve, raise"
+                    + " backup-reserve or -m, add a node, or back up fewer keys.", run: "backup")
+            + warn(
                 of: .evictsYoungItems, "Items in use are being evicted on",
                 "They were used within five minutes. \(cureForEvictions)", run: "usage")
             + warn(

@@ -52,6 +52,8 @@ struct StatusFacts {
     var unixSeconds = 0
     /// The hot keys, the most requested first; nil if detection is off.
     var hotKeys: [HotKey]?
+    /// The keys that look like a framework's sessions, and have no backup.
+    var unprotectedSessions: [SessionKeys.Match] = []
 }
 
 extension StatusFacts {
@@ -82,6 +84,7 @@ extension StatusFacts {
         topology = table?.topology
         unixSeconds = Int(shared.clock.reading.unixSeconds)
         if report != nil { worstLoss = topology.flatMap(shared.health.worstLoss) }
+        unprotectedSessions = shared.health.unprotectedSessions.withLock { $0 }
         nodes = loads.compactMap { id, load in
             guard let table, let index = id.flatMap(table.topology.memberIndex) else {
                 if let id, let name = shared.cluster?.guests.name(of: id) {

@@ -39,15 +39,33 @@ enum UsageAnswer {
         json.add("schema_version", JSONText.schemaVersion)
         let rows = sum.rows
         json.add(rows[0])
-        json.add(
-            "parts",
-            rows.dropFirst().prefix(shownParts).map { row in
-                var part = JSONText()
-                part.add(row)
-                return part
-            })
+        let shown = rows.dropFirst().prefix(shownParts)
+        json.add("parts", shown.map(part))
+        json.add("other", part(rest(of: rows[0], without: shown)))
         json.add("silent", silent)
         return json
+    }
+
+    private static func part(_ row: CoherenceMessage.PrefixUsage) -> JSONText {
+        var part = JSONText()
+        part.add(row)
+        return part
+    }
+
+    /// Returns the usage of the keys that have no group, or whose group is not shown.
+    private static func rest(
+        of total: CoherenceMessage.PrefixUsage,
+        without shown: ArraySlice<CoherenceMessage.PrefixUsage>
+    ) -> CoherenceMessage.PrefixUsage {
+        var rest = total
+        let fields: [WritableKeyPath<CoherenceMessage.PrefixUsage, Double>] = [
+            \.items, \.bytes, \.flashBytes, \.hits, \.evictions,
+        ]
+        for field in fields {
+            rest[keyPath: field] = max(
+                0, shown.reduce(total[keyPath: field]) { $0 - $1[keyPath: field] })
+        }
+        return rest
     }
 }
 

@@ -54,6 +54,7 @@ extension ControlThread {
                 line.add("prefix", BackupPattern(prefix).description)
                 line.add("items", count.items)
                 line.add("copies", count.items - count.missing)
+                line.add("is_default", SessionKeys.defaultPrefixes.contains(prefix))
                 return line
             })
         json.add("is_member", topology.lists(instance.id, bootID: instance.identity.bootID))

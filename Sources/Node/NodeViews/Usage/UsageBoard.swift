@@ -119,6 +119,13 @@ package final class UsageBoard: Sendable {
         sum(under: prefix, nil, at: now).all
     }
 
+    /// Calls `body` with the key of each sampled item.
+    package func forEachKey(_ body: (UnsafeRawBufferPointer) -> Void) {
+        for sample in samples.withLock({ $0 }) {
+            sample.forEach { item, _ in item.key.withUnsafeBytes(body) }
+        }
+    }
+
     private func sum(under prefix: [UInt8], _ delimiter: UInt8?, at now: Instant) -> UsageSum {
         var sum = UsageSum(under: prefix, delimiter: delimiter)
         for sample in samples.withLock({ $0 }) {

@@ -1,5 +1,6 @@
 // Adds up sampled usage by key prefix.
 package import Coherence
+internal import Placement
 
 /// The usage under one prefix, broken down by the next key component, such as `user:42:` under
 /// `user:`.
@@ -25,12 +26,24 @@ package struct UsageSum {
     ) {
         guard key.starts(with: all.prefix) else { return }
         body(&all)
-        guard let delimiter, let end = key.dropFirst(all.prefix.count).firstIndex(of: delimiter)
-        else {
-            return
-        }
-        let part = Array(key[...end])
+        guard let delimiter, let part = group(of: key, delimiter) else { return }
         body(&parts[part, default: CoherenceMessage.PrefixUsage(part)])
+    }
+
+    /// Returns a key's sub-prefix, which ends at the delimiter if the key has one.
+    ///
+    /// Otherwise it is a framework's prefix for sessions, or ends at a dot or a slash. Hyphens and
+    /// underscores end none, because random IDs contain them.
+    private func group(of key: ArraySlice<UInt8>, _ delimiter: UInt8) -> [UInt8]? {
+        let rest = key.dropFirst(all.prefix.count)
+        if let end = rest.firstIndex(of: delimiter) { return Array(key[...end]) }
+        if let prefix = key.withUnsafeBytes(SessionKeys.match)?.prefix,
+            prefix.count > all.prefix.count
+        {
+            return prefix
+        }
+        let end = rest.firstIndex { $0 == UInt8(ascii: ".") || $0 == UInt8(ascii: "/") }
+        return end.map { Array(key[...$0]) }
     }
 
     /// Adds the rows that another node reported for the same prefix.

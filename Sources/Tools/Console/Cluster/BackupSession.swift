@@ -1,6 +1,7 @@
 // The steps of `kiln backup`: change the list, wait for the protection, and show it.
 public import ToolClient
 internal import Glibc
+internal import Primitives
 
 /// The reply to `kiln backup`.
 struct BackupAnswer: ClusterAnswer {
@@ -23,11 +24,64 @@ struct BackupAnswer: ClusterAnswer {
     struct Count: Decodable {
         let prefix: String
         let items, copies: Int
+        /// True for a prefix that `kiln init` chooses by itself; 0.4.0 does not send it.
+        let isDefault: Bool?
 
         var text: String {
             guard items > 0 else { return "none match \(printable(prefix))" }
             return "\(items) of \(printable(prefix)), \(copies) with a backup"
         }
+    }
+
+    /// A node's backed-up items, and the size up to which it does not evict them.
+    struct Reserve: Decodable {
+        let name: String
+        let bytes, limitBytes, evictions: Int
+
+        var json: JSONText {
+            .object([
+                ("name", .string(name)), ("bytes", .integer(bytes)),
+                ("limit_bytes", .integer(limitBytes)), ("evictions", .integer(evictions)),
+            ])
+        }
+
+        var text: String {
+            let limit = byteText(Double(limitBytes))
+            let use =
+                limitBytes == 0
+                ? "has none"
+                : "uses \(BackupAnswer.percent(Double(bytes) / Double(limitBytes))) of \(limit)"
+            let evicted = evictions == 0 ? "" : ", and has evicted \(evictions) backed-up items"
+            return "\(printable(name)) \(use)\(evicted)"
+        }
+    }
+
+    /// Keys that look like a framework's sessions, and have no backup.
+    struct Sessions: Decodable {
+        let framework, prefix, command: String
+
+        var json: JSONText {
+            .object([
+                ("framework", .string(framework)), ("prefix", .string(prefix)),
+                ("command", .string(command)),
+            ])
+        }
+
+        var lines: [(name: String, value: String)] {
+            [
+                (
+                    "advice",
+                    printable("Keys that look like \(framework)'s sessions have no backup.")
+                ),
+                ("", printable("$ \(command)")),
+            ]
+        }
+    }
+
+    /// The members that come from the answer to `status`, which asks all nodes.
+    struct Findings: Decodable {
+        let reserves: [Reserve]?
+        let unprotectedSessions: [Sessions]?
     }
 
     let epoch: Int
@@ -39,6 +93,8 @@ struct BackupAnswer: ClusterAnswer {
     /// The members that 0.3.0 does not send.
     let isCopied: Bool?
     let counts: [Count]?
+    let reserves: [Reserve]?
+    let unprotectedSessions: [Sessions]?
 
     /// True if nothing is left to send to another machine, even if some items did not fit.
     var isDone: Bool { (isCopied ?? isProtected) && sharingOwner == nil }
@@ -50,12 +106,15 @@ struct BackupAnswer: ClusterAnswer {
     static func percent(_ share: Double) -> String { "\(Int(share * 100 + 1e-9)) %" }
 
     var heading: [(name: String, value: String)] {
-        guard !prefixes.isEmpty else { return [("backed up", "nothing")] }
+        let advice = (unprotectedSessions ?? []).flatMap(\.lines)
+        guard !prefixes.isEmpty else { return [("backed up", "nothing")] + advice }
         var lines = [
             ("backed up", printable(prefixes.joined(separator: " "))),
             ("protected", Self.percent(protectedShare)),
         ]
-        lines += (counts ?? []).map { ("items", $0.text) }
+        let shown = (counts ?? []).filter { $0.items > 0 || $0.isDefault != true }
+        lines += shown.map { ("items", $0.text) }
+        lines += (reserves ?? []).map { ("reserve", $0.text) }
         lines += owners.compactMap(\.warning).map { ("warning", $0) }
         for (index, sentence) in (warning ?? "").split(separator: ". ").enumerated() {
             lines.append((index == 0 ? "warning" : "", printable(String(sentence)) + "."))
@@ -63,7 +122,7 @@ struct BackupAnswer: ClusterAnswer {
         if owners.contains(where: { $0.backupNode == nil }) {
             lines.append(("note", Self.needsNode))
         }
-        return lines
+        return lines + advice
     }
 
     var rows: Table? {
@@ -129,7 +188,8 @@ public struct BackupSession {
                 isCurrent && state.isDone && state.isMember ? protectedSince ?? clock.now : nil
             let isSteady = protectedSince.map { clock.now - $0 >= Self.steadyTime } ?? false
             if waitingSeconds == nil ? isCurrent : isSteady {
-                return try ClusterReport(.backup, reply, server: server)
+                return try ClusterReport(
+                    .backup, addingFindings(to: reply, &client), server: server)
             }
             // The table of a node that has just started may be from before the backups.
             if isCurrent && state.isMember && state.prefixes.isEmpty {
@@ -140,6 +200,18 @@ public struct BackupSession {
             }
             usleep(Self.pollMicroseconds)
         }
+    }
+
+    /// Adds the reserves and the advice to a reply, if the node's status has them.
+    private func addingFindings(
+        to reply: [UInt8], _ client: inout MemcachedClient
+    ) throws(ConsoleError) -> [UInt8] {
+        guard let status = try client.askIfPossible(["status"]) else { return reply }
+        let findings = try BackupAnswer.Findings(json: status, from: server)
+        var json = JSONText.written(reply)
+        json.add("reserves", (findings.reserves ?? []).map(\.json))
+        json.add("unprotected_sessions", (findings.unprotectedSessions ?? []).map(\.json))
+        return Array(json.description.utf8)
     }
 
     /// Returns true if keys are backed up and all are protected.

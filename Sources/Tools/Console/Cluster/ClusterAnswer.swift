@@ -182,6 +182,8 @@ struct UsageAnswer: ClusterAnswer {
     let bytes, hitsPerS, evictionsPerS: Double
     let flashBytes: Double?
     let parts: [Part]
+    /// The keys that no part covers; 0.4.0 does not send it.
+    let other: Part?
     let silent: [String]
     var columns: Int?
 
@@ -202,9 +204,14 @@ struct UsageAnswer: ClusterAnswer {
 
     var rows: Table? {
         let headings = ["KEYS", ">ITEMS", ">BYTES", ">SHARE", ">HITS/S", ">EVICTIONS/S"]
-        return Table(headings + (usesFlash ? [">ON FLASH"] : []), of: parts) { part in
+        var named = parts.map { (name: $0.prefix + "*", part: $0) }
+        if let other, other.items > 0 || other.hitsPerS + other.evictionsPerS >= 0.5 {
+            named.append(("other", other))
+        }
+        return Table(headings + (usesFlash ? [">ON FLASH"] : []), of: named) { row in
+            let part = row.part
             let cells = [
-                part.prefix + "*", "\(part.items)", byteText(part.bytes),
+                row.name, "\(part.items)", byteText(part.bytes),
                 percentage(bytes > 0 ? part.bytes / bytes : 0), decimal(part.hitsPerS, places: 0),
                 decimal(part.evictionsPerS, places: 0),
             ]

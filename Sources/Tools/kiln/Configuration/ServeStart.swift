@@ -148,7 +148,7 @@ struct ServeStart {
         "verbose", "memory-limit", "conn-limit", "idle-timeout", "enable-shutdown",
         "disable-flush-all", "disable-dumping", "disable-watching", "tls-cert", "tls-key",
         "tls-ca", "tls-verify", "tls-min-version", "tls-ciphers", "peer-tls-cert", "peer-tls-key",
-        "peer-tls-ca", "peer-tls-mode", "tls-mode", "auth-mode",
+        "peer-tls-ca", "peer-tls-mode", "tls-mode", "auth-mode", "backup-reserve",
     ]
 
     /// Validates the reloaded settings, logs what changed, and returns the new configuration.

@@ -23,6 +23,8 @@ struct ClusterPlan {
     var mebibytes = defaultMebibytes
     /// The backed-up prefixes, which only the founding nodes need.
     var backups: [[UInt8]] = []
+    /// True if `kiln init` has chosen these prefixes, and not the user.
+    var hasDefaultBackups = false
 
     /// Checks that the nodes can form one cluster.
     func validate() throws(InvalidValue) {

@@ -12,7 +12,8 @@ struct InitCommand: ParsableCommand {
 
             Writes a folder for each node and one for application machines, and prints the \
             commands that install them. It contacts no machine and never overwrites a file. By \
-            default the cluster has a key, accounts and TLS, and applications use near nodes.
+            default the cluster has a key, accounts and TLS, applications use near nodes, and \
+            the sessions of common frameworks are backed up.
             """)
 
     @Argument(
@@ -43,8 +44,12 @@ struct InitCommand: ParsableCommand {
     @Option(
         help: ArgumentHelp(
             "Keep the keys with this prefix through the loss of one machine. May be repeated up"
-                + " to \(BackupList.limit) times.", valueName: "prefix*"))
+                + " to \(BackupList.limit) times. (default: with near nodes and at least two nodes,"
+                + " the sessions of common frameworks)", valueName: "prefix*"))
     var backup: [String] = []
+
+    @Flag(help: "Back up no keys, not even the sessions of common frameworks.")
+    var noBackup = false
 
     @OptionGroup var keyOptions: KeyOptions
 
@@ -62,7 +67,11 @@ struct InitCommand: ParsableCommand {
         guard !serverList || balancer.isEmpty else {
             throw ValidationError("give either --server-list or --balancer")
         }
-        let hasChoices = trustedNetwork || serverList || !balancer.isEmpty || !backup.isEmpty
+        guard backup.isEmpty || !noBackup else {
+            throw ValidationError("give either --backup or --no-backup")
+        }
+        let hasChoices =
+            trustedNetwork || serverList || !balancer.isEmpty || !backup.isEmpty || noBackup
         guard !renew || !hasChoices && nodes.isEmpty && memory == nil else {
             throw ValidationError("--renew covers all nodes, and takes only --directory")
         }
@@ -111,7 +120,9 @@ struct InitCommand: ParsableCommand {
         plan.clients = serverList ? .serverList : balancer.isEmpty ? .nearNodes : .balancer
         plan.balancers = try balancer.map { try HostName($0) }
         plan.isTrusted = trustedNetwork
-        plan.backups = try backedUpPrefixes()
+        plan.hasDefaultBackups =
+            backup.isEmpty && !noBackup && plan.clients == .nearNodes && plan.nodes.count > 1
+        plan.backups = try plan.hasDefaultBackups ? SessionKeys.defaultPrefixes : backedUpPrefixes()
         if let memory { plan.mebibytes = try ClusterPlan.mebibytes(memory) }
         try plan.validate()
         try output.create(plan)

@@ -1,3 +1,6 @@
+import NodeControl
+import Placement
+
 /// The instructions that `kiln init` prints, with commands that can be pasted into a shell.
 struct NextSteps {
     let directory: ClusterDirectory
@@ -82,12 +85,25 @@ struct NextSteps {
         if plan.backups.isEmpty {
             notes.append("No keys are backed up. For sessions, see `kiln backup --help`.")
         }
+        if plan.hasDefaultBackups { notes += Self.defaultBackups }
         notes.append(
             plan.isTrusted
                 ? "Anyone who can reach port 11211 can read and change all items."
                 : "Run `kiln init --renew` within \(CertificateAuthority.nodeDays) days, before the"
                     + " certificates expire.")
         return notes
+    }
+
+    private static var defaultBackups: [String] {
+        let prefixes = SessionKeys.all.flatMap { keys in
+            keys.defaults.map { "  \(BackupPattern(Array($0.utf8)))  (\(keys.framework))" }
+        }
+        return ["These sessions are backed up, so that they survive the loss of a machine:"]
+            + prefixes + [
+                "Without a majority of the nodes, these keys give errors instead of misses.",
+                "To decline, run `kiln init` with --no-backup. Do so for Django's cached_db.",
+                "Rate limits can be backed up too, but they grow with the visitors' addresses.",
+            ]
     }
 
     private static func servers(_ nodes: [PlannedNode]) -> String {

@@ -1,0 +1,130 @@
+"""Sessions stay in a full cache, and the default setup backs up those of common frameworks."""
+
+import json
+import re
+import signal
+import subprocess
+import sys
+
+from blackbox.status import await_finding, findings
+from blackbox.waiting import wait_until
+from test_backups import backup, fill, protect
+from test_hiccups import paused
+from test_status import await_health, run_advice
+
+MEMORY_MIB = 8
+
+#: Each program creates sessions and prints their IDs, or counts a visit in the given ones and prints the counts.
+DJANGO = """
+import sys
+from django.conf import settings
+backend = {"BACKEND": "django.core.cache.backends.memcached.PyMemcacheCache", "LOCATION": f"unix:{sys.argv[1]}"}
+settings.configure(SECRET_KEY="test", CACHES={"default": backend})
+from django.contrib.sessions.backends.cache import SessionStore
+for key in sys.argv[2:] or [None] * 30:
+    session = SessionStore(key)
+    session["visits"] = session.get("visits", 0) + 1
+    session.save()
+    print(session["visits"] if key else session.session_key)
+"""
+PHP = """
+ini_set('session.save_handler', 'memcached');
+ini_set('session.save_path', $argv[1]);
+$lines = [];
+foreach (array_slice($argv, 2) ?: array_fill(0, 30, null) as $id) {
+    session_id($id ?? bin2hex(random_bytes(13)));
+    session_start();
+    $_SESSION['visits'] = ($_SESSION['visits'] ?? 0) + 1;
+    $lines[] = $id ? $_SESSION['visits'] : session_id();
+    session_write_close();
+}
+echo implode("\\n", $lines);
+"""
+
+
+def store(node, keys, value):
+    """Stores the keys in batches, and checks that no write is refused."""
+    with node.connect() as client:
+        for start in range(0, len(keys), 50):
+            batch = keys[start : start + 50]
+            client.send(b"".join(b"set %b 0 0 %d\r\n%b\r\n" % (key, len(value), value) for key in batch))
+            assert {client.read_line() for _ in batch} == {b"STORED"}
+
+
+def reserves(node):
+    return json.loads(backup(node, "-o", "json").stdout)["reserves"]
+
+
+def test_sessions_survive_other_keys_and_a_lost_machine_until_they_outgrow_their_reserve(recommended):
+    with recommended(backups=["session:*"], init=["--trusted-network"], threads=1, memory=MEMORY_MIB) as cluster:
+        entry, memory, value = cluster.nodes[0], 3 * MEMORY_MIB << 20, b"s" * 2000
+        # With their backups, they take a tenth of the memory.
+        sessions = [b"session:%d" % number for number in range(memory // 20 // len(value))]
+        store(entry, sessions, value)
+
+        def lost(keys):
+            with entry.connect() as client:
+                return [key for key in keys if client.get(key) != value]
+
+        for turnover in range(20):
+            size = 4000 if turnover % 10 == 0 else 100_000
+            store(entry, [b"page:%d:%d" % (turnover, number) for number in range(memory // size)], b"p" * size)
+            assert lost(sessions[: len(sessions) // 2] if turnover % 5 == 0 else []) == []
+        assert all(int(node.statistics()["evictions"]) > 0 for node in cluster.nodes)
+        found = wait_until(lambda: rows if len(rows := reserves(entry)) == 3 else None, "all nodes report")
+        assert {(row["limit_bytes"], row["evictions"]) for row in found} == {((MEMORY_MIB << 20) // 4, 0)}
+        assert 1 < sum(row["bytes"] for row in found) / (2 * len(sessions) * len(value)) < 1.1
+        assert re.search(r"reserve +n0 uses \d\d % of 2", backup(entry).stdout)
+        assert not any("Backed-up items were evicted" in text for text in findings(entry))
+
+        assert protect(entry)["protected_share"] == 1
+        cluster.power_off(1)
+        cluster.await_ring(2)
+        assert lost(sessions) == []
+
+        protect(entry)
+        store(entry, [b"session:large:%d" % number for number in range(2 * memory // 100_000)], b"s" * 100_000)
+        await_finding(entry, "warning capacity: Backed-up items were evicted on n0, n2")
+        assert int(entry.statistics("cluster")["cluster_backup_evictions"]) > 0
+        assert "has evicted" in backup(entry).stdout
+
+        with cluster.machines["n0"].settings.open("a") as settings:
+            settings.write("backup-reserve = 50\n")
+        entry.process.send_signal(signal.SIGHUP)
+        wait_until(lambda: reserves(entry)[0]["limit_bytes"] == (MEMORY_MIB << 20) // 2, "the setting is reloaded")
+
+
+def test_default_sessions_survive_a_kill_and_a_pause_and_others_get_advice(recommended):
+    with recommended(backups=None, threads=1) as cluster:
+        near, entry = cluster.add_near_node(), cluster.nodes[0]
+
+        def run(program, *sessions):
+            done = subprocess.run([*program, near.name, *sessions], capture_output=True, text=True, timeout=120)
+            assert (done.returncode, done.stderr) == (0, "")
+            return done.stdout.split()
+
+        programs = [(sys.executable, "-c", DJANGO), ("php", "-d", "display_errors=stderr", "-r", PHP)]
+        sessions = {program: run(program) for program in programs}
+
+        def visit():
+            return [count for program in programs for count in run(program, *sessions[program])]
+
+        protect(entry)
+        shown = backup(entry).stdout
+        assert "30 of memc.sess.key.*" in shown and "none match" not in shown and "advice" not in shown
+
+        keys = [b"shop:1:django.contrib.sessions.cache%032d" % number for number in range(60)]
+        fill(near, keys)
+        await_finding(entry, "ok resilience: Keys that look like Django's sessions have no backup.")
+        await_health(entry)
+        assert "$ kiln backup 'shop:1:django.contrib.sessions.cache*'" in backup(entry).stdout
+        run_advice(entry, "backup")
+        wait_until(lambda: not entry.verb("status")["unprotected_sessions"], "the advice ends")
+
+        protect(entry)
+        with paused(cluster.nodes[1]):
+            assert visit() == ["2"] * 60
+        cluster.await_ring(3)
+        protect(entry)
+        cluster.power_off(2)
+        assert visit() == ["3"] * 60
