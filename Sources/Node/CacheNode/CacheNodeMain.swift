@@ -339,7 +339,7 @@ public enum CacheNodeMain {
         if let connections { warn(ofConnections: connections, configuration, shared.logger) }
         shared.verbosity.value = configuration.verbosity
         let (limit, shards) = (configuration.memoryLimitBytes, shared.shards)
-        shards.pool.setReserve(percent: configuration.cluster?.backupReservePercent ?? 0)
+        shards.pool.setReserve(percent: configuration.cluster?.resilience.backupReservePercent ?? 0)
         if shards.setLimit(limit, shared.logger) { return }
         // A limit above the machine's memory is probably a typo, so it is rejected, not clamped.
         shared.logger.warning(

@@ -137,7 +137,7 @@ struct ShardTable: Sendable {
             limitBytes: limit, geometry: geometry, slotCount: shape.slots(for: limit),
             shardCount: shards, largestItemBytes: configuration.itemSizeLimitBytes,
             pageBytes: MemoryShape.pageBytes)
-        slots.reservePercent = configuration.cluster?.backupReservePercent ?? 0
+        slots.reservePercent = configuration.cluster?.resilience.backupReservePercent ?? 0
         var remains: [InheritedSegments] = []
         if let file, file.isWarm {
             let end = file.header.slotEnd

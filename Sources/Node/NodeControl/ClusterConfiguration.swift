@@ -42,16 +42,10 @@ public struct ClusterConfiguration: Equatable, Sendable {
     public var drainSeconds: Int { drainTimeout ?? 10 }
     /// The settings of a near node that is no member (`--servers`); nil for a member.
     public var guest: GuestSettings?
-    /// The clients that get the first bytes of a late reply early (`--partial-replies`).
-    public var partialReplies = PartialReplies.unix
-    /// The wait of requests if all owners fall silent together (`--interruption-wait`).
-    public var interruptionWaitMilliseconds = InterruptionWait.milliseconds.lowerBound
+    /// The settings that shield clients from faults.
+    public var resilience = ResilienceSettings()
     /// True if a node that stopped in order is not expected back (`--ignore-stopped-nodes`).
     public var ignoresStoppedNodes = false
-    /// The percentage of the memory in which backed-up items are not evicted (`--backup-reserve`).
-    public var backupReservePercent = 25
-    /// The allowed percentages; indexes and buffers may take the other half of the memory.
-    public static let backupReserveRange = 0...50
     /// True if the items are in a file after a stop.
     package var keepsItems = false
 
@@ -78,9 +72,11 @@ public struct ClusterConfiguration: Equatable, Sendable {
         try check("--voters", voters, 0...7)
         try check("--drain-timeout", drainSeconds, 0...86_400)
         try check(
-            "--interruption-wait (in milliseconds)", interruptionWaitMilliseconds,
+            "--interruption-wait (in milliseconds)", resilience.interruptionWaitMilliseconds,
             InterruptionWait.milliseconds)
-        try check("--backup-reserve", backupReservePercent, Self.backupReserveRange)
+        try check(
+            "--backup-reserve", resilience.backupReservePercent,
+            ResilienceSettings.backupReserveRange)
         try check("--bootstrap-expect", bootstrapExpect, 0...64)
         if let port = peerListen?.port { try check("--peer-listen", port, 0...65_535) }
         guard bootstrapExpect == 0 || !join.isEmpty || bootstrapExpect == 1 else {

@@ -41,8 +41,12 @@ struct ServeCommand: ParsableCommand {
         fills.apply(to: &node)
         node.cluster = try cluster.configuration
         try near.apply(to: &node, cluster, survival)
-        if let clients = network.partialReplies { node.cluster?.partialReplies = clients }
-        if let wait = network.interruptionWait { node.cluster?.interruptionWaitMilliseconds = wait }
+        if let clients = network.partialReplies {
+            node.cluster?.resilience.partialReplies = clients
+        }
+        if let wait = network.interruptionWait {
+            node.cluster?.resilience.interruptionWaitMilliseconds = wait
+        }
         node.cluster?.ignoresStoppedNodes = process.ignoreStoppedNodes
         try survival.apply(to: &node)
         if node.cluster == nil && node.unixSocketPath != nil { node.listen = [] }

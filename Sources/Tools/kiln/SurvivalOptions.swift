@@ -73,7 +73,7 @@ struct SurvivalOptions: ParsableArguments {
             throw ValidationError(
                 "--flash-min-size must be from \(range.lowerBound) through \(range.upperBound)")
         }
-        if let backupReserve, case let range = ClusterConfiguration.backupReserveRange,
+        if let backupReserve, case let range = ResilienceSettings.backupReserveRange,
             !range.contains(backupReserve)
         {
             throw ValidationError(
@@ -90,7 +90,7 @@ struct SurvivalOptions: ParsableArguments {
         guard backups.isEmpty || node.cluster != nil else {
             throw ValidationError("--backup needs a cluster: add --join or --bootstrap-expect")
         }
-        if let backupReserve { node.cluster?.backupReservePercent = backupReserve }
+        if let backupReserve { node.cluster?.resilience.backupReservePercent = backupReserve }
         node.memoryFile = memoryFile
         node.saveFile = saveTo
         guard flash == nil || node.evicts else {

@@ -177,7 +177,8 @@ struct LoopClients: ~Copyable {
         if let account = encryption.guestAccount { state.limit(to: account) }
         let takesPartialReplies =
             !isPeer
-            && shared.configuration.cluster?.partialReplies.includesClient(isUnix: peer.isUnix)
+            && shared.configuration.cluster?.resilience.partialReplies.includesClient(
+                isUnix: peer.isUnix)
                 == true
         connection.initialize(
             to: Connection(

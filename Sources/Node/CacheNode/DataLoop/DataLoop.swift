@@ -103,7 +103,7 @@ struct DataLoop: ~Copyable {
             isClustered: shared.cluster != nil, balance: shared.configuration.balance,
             parser: parser.forNodes, snapshots: shared.shards.snapshots)
         router.waitsForCopies = !UnsafeSwitches.active.contains(.answersBeforeRound)
-        if let wait = shared.configuration.cluster?.interruptionWaitMilliseconds {
+        if let wait = shared.configuration.cluster?.resilience.interruptionWaitMilliseconds {
             router.interruptionWait = .milliseconds(Int64(wait))
         }
         if UnsafeSwitches.active.contains(.forcesFlash) { router.forceFlash() }

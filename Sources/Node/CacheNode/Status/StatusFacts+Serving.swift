@@ -140,8 +140,8 @@ extension StatusFacts {
         return [
             .warning(
                 "Some nodes cannot reach each other.",
-                "\(Self.list(pairs)). Requests between them fail\(effect). Check the firewalls and the"
-                    + " network for their peer ports"
+                "\(Self.list(pairs)). Requests between them fail\(effect). Check the firewalls"
+                    + " and the network for their peer ports"
                     + (guestCount > 0 ? " and client ports." : "."))
         ]
     }

@@ -1,7 +1,7 @@
 // An owner's part in a guest's tunnel to another owner; `Detour` has the rules.
 //
 //     guest ──▶ this node's client port: TLS, login, `kiln guest … tunnel … OWNER`
-//               this node ──▶ the owner's peer port: the greeting of nodes, with the guest's address
+//               this node ──▶ the owner's peer port: the nodes' greeting, with the guest's address
 //     guest ◀────────────────▶ the owner: TLS, login and `kiln guest`, as on its client port
 //
 // Both outer TLS sessions end without a word after their welcome, so nothing is encrypted twice.

@@ -38,7 +38,7 @@ extension WholeCluster {
         }
     }
 
-    /// Checks that an owner tells a guest that it hears a member only if it has, since the question.
+    /// Checks that an owner vouches for a member only if it has heard it since the question.
     func judgeReach(in bytes: [UInt8], to peer: ClusterPeer, _ loop: ClusterLoop) throws(Finding) {
         // A link that has just been heard may have been replaced by one that is not open yet.
         guard !peer.questions.isEmpty else { return }
