@@ -45,7 +45,7 @@ def test_it_serves_behind_a_firewall(walled, tmp_path):
         assert_serves(guest, cluster)
 
 
-def test_it_serves_behind_a_balancer_and_names_the_owners_that_one_port_hides(walled, tmp_path):
+def test_it_serves_behind_a_balancer_and_reaches_the_owners_that_one_port_hides(walled, tmp_path):
     pages = ("--http-listen", "127.0.0.1:31211")
     # The owners advertise 127.0.0.1, which leads nowhere in the near node's namespace.
     with (
@@ -60,11 +60,11 @@ def test_it_serves_behind_a_balancer_and_names_the_owners_that_one_port_hides(wa
 
         def names_them():
             done = run_kiln("status", "--server", str(forwarded.path))
-            texts = ("WARNING", "cannot reach n1, n2", "n1 (", "n2 (", cluster.nodes[2].name, port.name)
+            texts = ("WARNING", "reaches n1 through n0, n2 through n0")
             return done.returncode != 0 and all(text in " ".join(done.stdout.split()) for text in texts)
 
         wait_until(names_them, lambda: str(forwarded.verb("status")), PATIENCE_SECONDS)
-        forwarded.await_log("n2 (")
+        assert_serves(forwarded, cluster)
         # The startup probe of the chart's sidecar passes if any owner serves.
         probe = [*walled, kiln_binary(), "health", "--ready", "--http", pages[1]]
         wait_until(lambda: subprocess.run(probe, capture_output=True).returncode == 0, "ready", PATIENCE_SECONDS)

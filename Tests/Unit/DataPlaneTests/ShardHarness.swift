@@ -8,7 +8,7 @@ import Synchronization
 
 /// The memory below a test's store; later tests use it again.
 final class ShardMemory: Sendable {
-    fileprivate static let segmentBytes = 1 << 15
+    static let segmentBytes = 1 << 15
 
     fileprivate let slots: Int
     private let indexBytes: Int

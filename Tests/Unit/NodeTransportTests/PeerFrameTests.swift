@@ -64,8 +64,11 @@ import Testing
         #expect(bytes.withUnsafeBytes { PeerGreeting($0) } == greeting)
         #expect(bytes.prefix(41).withUnsafeBytes { PeerGreeting($0) } == nil, "no name")
         var purpose = bytes
-        purpose[24] = 3
+        purpose[24] = 4
         #expect(purpose.withUnsafeBytes { PeerGreeting($0) } == nil, "other purpose")
+        var tunnel = greeting
+        (tunnel.purpose, tunnel.origin) = (.tunnel, "2001:db8::1")
+        #expect(tunnel.encoded.withUnsafeBytes { PeerGreeting($0) } == tunnel)
         var other = bytes
         other[0] = 0
         #expect(other.withUnsafeBytes { PeerGreeting($0) } == nil, "other magic")

@@ -27,6 +27,8 @@ import Testing
         return questions
     }
 
+    private var isBusy: Bool { bench.router.forwarder.links.isBusy(at: bench.place(1)) }
+
     private func loseOwner() {
         bench.router.forwarder.asGuest = GuestState()
         bench.close(1)
@@ -66,10 +68,10 @@ import Testing
         bench.answer(1, try #require(bench.requests(1).first).identifier, "1\r\n")
         pass(100)
         #expect(bench.hungUp == [bench.link(1)] && bench.take(client) == "1\r\n")
-        #expect(bench.router.forwarder.links.isBusy(at: bench.place(1)))
+        #expect(isBusy)
         bench.reopen()
         bench.turn()
-        #expect(!bench.router.forwarder.links.isBusy(at: bench.place(1)))
+        #expect(!isBusy)
     }
 
     @Test func aDirectWayThatDoesNotLastIsTriedLessOften() {

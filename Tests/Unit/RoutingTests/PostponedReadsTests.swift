@@ -157,6 +157,25 @@ import Testing
         #expect(bench.take(client) == hit(keys[1]) + "END\r\nSTORED\r\n")
     }
 
+    @Test func aReadMissesRatherThanOvertakeAWriteThatWaitsForCopies() {
+        let key = keys(1, of: 0)[0]
+        _ = bench.run("set \(key) 0 0 1\r\nx\r\n", of: client)
+        bench.host.lend(key, at: bench.now)
+        let remote = keys(1, of: 1)[0]
+        bench.forward("get \(remote)\r\n", of: client, to: 1)
+        bench.withCommand("set \(key) 0 0 1\r\ny\r\n") { _ = bench.submit($0, of: client) }
+        let text = "get \(key)\r\n"
+        let (command, client) = (bench.peerCommand(text), client)
+        bench.useForwarder { forwarder, responder in
+            let slot = responder.replies.connections.find(client)?.pointee.expect() ?? 0
+            let read = PendingRequest(
+                command, of: client, slot: slot, isUnordered: true, at: forwarder.now)
+            forwarder.postpone(read, Array(text.utf8), bytes: 1, &responder)
+        }
+        refuse(1, bench.requests(1)[0], megabytes: 1)
+        #expect(bench.finished == [.refused])
+    }
+
     @Test func aRefusalWithOtherKeysIsAMiss() {
         retrieve(keys(2, of: 1))
         var request = bench.requests(1)[0]

@@ -5,7 +5,7 @@
 // 2. The requests are sent in rounds of about 4 MiB of replies. A round begins when its first reply
 //    is the next one due, and the client has read nearly all earlier ones.
 // 3. A read misses if its connection may have written the key since, because it would see that
-//    write.
+//    write. It also misses while an earlier write waits for copies, because it would not see that.
 internal import MemcacheProtocol
 internal import Primitives
 
@@ -122,7 +122,9 @@ extension Forwarder {
             let old = read.request
             let request = old.renewed(old.hash, slot: old.slot, part: old.part, at: now)
             guard let queue = responder.replies.connections.find(request.connection),
-                !queue.pointee.keys.isOrdered(request.hash), let key = parser.key(of: read.text),
+                !queue.pointee.keys.isOrdered(request.hash),
+                !queue.pointee.deferred.contains(where: { $0.hash == request.hash }),
+                let key = parser.key(of: read.text),
                 let link = findLink(toOwnerOf: key.span.bytes, &responder.effects)
             else {
                 responder.fail(request, isKnown: true)

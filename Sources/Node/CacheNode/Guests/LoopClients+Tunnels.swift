@@ -48,19 +48,27 @@ extension LoopClients {
 
 extension NodeShared {
     func adoptTunnel(_ descriptor: Int32, from origin: PeerAddress, loop: Int) -> Bool {
-        // A tunnel must not give its guest the rights or the listeners of this machine's users.
+        // A tunnel must not give its guest the rights or the listeners of this machine's users,
+        // nor those of the user that the other node runs as.
         let entrance = PeerAddress(farEndOf: descriptor)
         let peer = origin.isOfThisMachine ? entrance : origin
         let usable = listeners.indices.filter {
             !listeners[$0].isUnix && (peer.isOfThisMachine || !listeners[$0].isLocal)
         }
-        let port = cluster?.member.client.port
-        guard peer.isOfThisMachine == entrance.isOfThisMachine,
-            let listener = usable.first(where: { listeners[$0].port == port }) ?? usable.first,
+        guard !entrance.isOfThisMachine || peer.isOfThisMachine && configuration.trustsLocalUsers,
+            let listener = usable.max(by: { rank(of: listeners[$0]) < rank(of: listeners[$1]) }),
             clientCount.total < connectionLimit, clientCount.enter(peer)
         else { return false }
         inboxes[loop].post(
             .adopt(descriptor: descriptor, listener: listener, peer: peer, since: clock.now))
         return true
+    }
+
+    /// Prefers the listener at the advertised address, and then one with TLS.
+    private func rank(of listener: Listener) -> Int {
+        let advertised = cluster?.member.client
+        let hasPort = listener.port == advertised?.port
+        return (hasPort && listener.name == advertised?.host ? 4 : 0) + (listener.usesTLS ? 2 : 0)
+            + (hasPort ? 1 : 0)
     }
 }

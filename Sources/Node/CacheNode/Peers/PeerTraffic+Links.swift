@@ -145,11 +145,12 @@ extension PeerTraffic {
     ) {
         let wasOpen = link.state == .open
         let isHeld = router.isHeld(link: link.slot)
+        let wasInTunnel = link.guest?.entrance != nil
         if wasOpen { link.side = nil }
         let shouldLog = link.reset(reason, isExpected: isHeld, at: clients.now.instant)
         router.linkClosed(link.slot)
         carryOut(&clients, &router)
-        if wasOpen && isHeld {
+        if wasOpen && isHeld && !wasInTunnel {
             shared.cluster?.restart.noteRestart(of: link.id, at: clients.now.instant)
         }
         if wasOpen { shared.cluster?.post(.linkClosed(link.id)) }

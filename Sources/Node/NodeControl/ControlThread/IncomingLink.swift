@@ -300,7 +300,7 @@ extension ControlThread {
         } else if !node.adoptTunnel(
             link.descriptor, from: PeerAddress(numbers: greeting.origin), loop: loop)
         {
-            note("a near node's tunnel finds no room or no listener for clients", link)
+            note("there is no room or no listener that a near node's tunnel may use", link)
             close(link.descriptor)
         }
         link = IncomingLink(

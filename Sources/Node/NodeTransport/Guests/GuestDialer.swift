@@ -32,7 +32,7 @@ package final class GuestDialer {
     private var isMisdirected = false
     /// The welcome of the open connection.
     package private(set) var welcome: GuestWelcome?
-    /// True if the last attempt has connected, and then failed in its greeting.
+    /// True if the last attempt has connected, perhaps to the owner, and failed in its greeting.
     var wasGreeting = false
     /// The owner to which this connection opens a tunnel.
     private var tunnelEnd: NodeID?
@@ -214,6 +214,7 @@ package final class GuestDialer {
         let isBalancer = access.nodesAtServers.withLock { $0[address]?.count == 2 }
         let usual = hasWorked ? Self.knownAttempts : isMisdirected ? 2 : 1
         let isUnlucky = isMisdirected && isBalancer
+        if isMisdirected { wasGreeting = false }
         (welcome, isMisdirected) = (nil, false)
         attempts += 1
         guard attempts >= (isUnlucky ? Self.balancerAttempts : usual) else {
