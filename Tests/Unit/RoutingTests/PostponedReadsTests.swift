@@ -165,7 +165,7 @@ import Testing
         bench.forward("get \(remote)\r\n", of: client, to: 1)
         bench.withCommand("set \(key) 0 0 1\r\ny\r\n") { _ = bench.submit($0, of: client) }
         let text = "get \(key)\r\n"
-        let (command, client) = (bench.peerCommand(text), client)
+        let command = bench.peerCommand(text)
         bench.useForwarder { forwarder, responder in
             let slot = responder.replies.connections.find(client)?.pointee.expect() ?? 0
             let read = PendingRequest(
