@@ -9,17 +9,14 @@ import Testing
 @Suite struct GuestGreetingTests {
     private let secret = String(repeating: "a", count: 32)
 
-    @Test func aKnownClusterPassesThroughProtoc() throws {
+    @Test func theMessagesPassThroughProtoc() throws {
+        let schema = try SchemaCheck("guest.proto")
         let (listed, other) = (NodeAddress(host: "a", port: 1), NodeAddress(host: "b", port: 2))
         let known = KnownCluster(
             7, members: [Member(name: "b", client: other, peer: other)], servers: [listed],
             answeredAt: [0])
-        let bytes = try SchemaCheck("guest.proto").pass(known.protobuf, as: "KnownCluster")
-        #expect(try KnownCluster(protobuf: bytes) == known)
-    }
-
-    @Test func aWelcomePassesThroughProtoc() throws {
-        let schema = try SchemaCheck("guest.proto")
+        #expect(
+            try KnownCluster(protobuf: schema.pass(known.protobuf, as: "KnownCluster")) == known)
         let welcome = GuestWelcome(
             cluster: 1, node: NodeID(2), rights: 200, prefix: [97], refusesFlushes: true,
             redactsKeys: true, itemSizeLimit: 8 << 20)

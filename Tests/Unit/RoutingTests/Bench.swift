@@ -246,7 +246,8 @@ final class Bench {
     func requests(_ member: Int) -> [Request] {
         frames(member).filter { $0.header.kind != .coherence }.map { header, payload in
             Request(
-                identifier: ReplyAllowance.number(in: header.identifier),
+                identifier: payload.isEmpty
+                    ? header.identifier : ReplyAllowance.number(in: header.identifier),
                 text: String(decoding: payload, as: UTF8.self),
                 isUnordered: header.kind == .unorderedRead)
         }

@@ -7,7 +7,7 @@
 // - Eviction copies these items like those that were read, or requeues a segment full of them.
 // - Their values do not go to flash, whose log drops values by age. Those that are there return.
 // - A write that meets too many such segments in a row exceeds the memory limit instead of
-//   waiting, and maintenance gives that memory back.
+//   waiting, and later writes or maintenance give that memory back.
 internal import Primitives
 
 /// The protected items of one segment.

@@ -285,8 +285,10 @@ extension Store {
     /// Returns `slot`, after freeing memory for other shards if this one has more than its share.
     ///
     /// Otherwise the shares would drift apart, because a store frees more or less than it takes.
+    /// It also repays what earlier writes have borrowed, so that those debts do not add up.
     private mutating func leavingRoom(_ slot: UInt32, at now: Instant) -> UInt32 {
-        if configuration.evicts && source.exceedsShare() { _ = releaseSomething(at: now) }
+        let owesMemory = source.exceedsShare() || reserve.isInUse && source.isOvercommitted()
+        if configuration.evicts && owesMemory { _ = releaseSomething(at: now) }
         return slot
     }
 
