@@ -143,7 +143,7 @@ extension Forwarder {
             if open.pointee.inFlight > 0, !open.pointee.watch.isExcused {
                 loseExpired(on: link, looked, open, isReceiving, &responder)
             }
-            if faults.isWatchful || open.pointee.watch.isSilent || open.pointee.watch.isDoubted {
+            if faults.isWatchful || open.pointee.watch.isUnsettled {
                 watch(looked, open, &responder)
             }
             if !looked.pointee.askingGuests.isEmpty, !open.pointee.watch.isDoubted {

@@ -153,7 +153,7 @@ struct Link: ~Copyable {
             return false
         }
         return open.pointee.isAnswering && !open.pointee.isLagging && !isRetiring && !hasBlocked
-            && hold == nil && outage == nil && askingGuests.isEmpty
+            && !holdsClients && outage == nil && askingGuests.isEmpty
             && (!faults.isWatchful || open.pointee.watch.isIdle)
     }
 }

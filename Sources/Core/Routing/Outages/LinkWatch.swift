@@ -73,8 +73,11 @@ struct LinkWatch: Sendable {
 
     var isExcused: Bool { excusedUntil != nil }
 
+    /// True if the watch must go on, even in a loop that otherwise watches no links.
+    var isUnsettled: Bool { isSilent || isDoubted || isExcused }
+
     /// True if no reply is awaited.
-    var isIdle: Bool { !isDoubted && lastCheck == nil && !isExcused }
+    var isIdle: Bool { !isDoubted && lastCheck == nil }
 
     /// Records the reply to the probe.
     mutating func endProbe() { isProbing = false }
