@@ -201,6 +201,7 @@ def test_a_tunnel_carries_large_values_and_keeps_the_guests_address_and_rights(r
 
 DALLI = """
 require "dalli"
+require "logger"
 Dalli.logger = Logger.new(nil)
 client, downs, finish = Dalli::Client.new(ARGV[0]), 0, Time.now + ARGV[1].to_f
 was_down = false
@@ -221,11 +222,9 @@ puts downs
 """
 PECL = """
 $downs = 0;
+$client = new Memcache;
+$client->addServer("unix://$argv[1]", 0);
 for ($n = 0, $end = microtime(true) + $argv[2]; microtime(true) < $end; $n++) {
-    if (!isset($client)) {
-        $client = new Memcache;
-        $client->addServer("unix://$argv[1]", 0);
-    }
     $key = "php" . getmypid() . ":" . $n % 50;
     $n % 3 == 0 ? @$client->get($key) : ($n % 3 == 1 ? @$client->set($key, "x") : @$client->delete($key));
     if (!$client->getServerStatus("unix://$argv[1]", 0)) {
