@@ -140,8 +140,8 @@ struct NetworkOptions: ParsableArguments {
 
     @Option(
         help: ArgumentHelp(
-            "How long requests wait if all other nodes fall silent together, as when this"
-                + " machine's network is interrupted: 400 through 3500. Keep it below the"
+            "Milliseconds that requests wait if all other nodes fall silent together, as when"
+                + " this machine's network is interrupted: 400 through 3500. Keep it below the"
                 + " clients' timeout. (default: 400)", valueName: "milliseconds"))
     var interruptionWait: Int?
 
@@ -176,16 +176,16 @@ struct LimitOptions: ParsableArguments {
     @Option(
         name: [.customShort("I"), .customLong("max-item-size")],
         help: ArgumentHelp(
-            "Maximum value size; the suffixes k and m mean KiB and MiB. (default: 1m; on a near"
-                + " node, the cluster's)",
+            "Maximum value size; the suffixes k and m mean KiB and MiB. Without this option, a"
+                + " near node takes the cluster's. (default: 1m)",
             valueName: "size"))
     var itemSize: ByteSize?
 
     @Option(
         name: [.customShort("c"), .customLong("conn-limit")],
         help: """
-            Maximum number of client connections. (default: 1024; on a near node, up to 65536 \
-            as the limit on open files allows)
+            Maximum number of client connections. Without this option, a near node takes up to \
+            65536, as the limit on open files allows. (default: 1024)
             """)
     var connections: Int?
 

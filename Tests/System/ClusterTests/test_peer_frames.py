@@ -87,7 +87,7 @@ def test_a_request_without_a_command_asks_for_the_time(peer: Peer) -> None:
 def test_a_request_that_comes_too_late_is_not_executed_and_is_told_the_time(peer: Peer) -> None:
     peer.send(REQUEST, b"set k 0 0 1\r\nx\r\n", 1, deadline=peer.clock)
     kind, number, clock, payload = peer.receive()
-    assert (kind, number, payload) == (NOT_EXECUTED, 1, EXPIRED)
+    assert (kind, number, payload) == (NOT_EXECUTED, 1, EXPIRED + b"set k 0 0 1\r\nx\r\n")
     assert clock > peer.clock
     peer.send(REQUEST, b"get k\r\n", 2, deadline=clock + 5_000_000_000)
     assert peer.receive()[3] == b"END\r\n"

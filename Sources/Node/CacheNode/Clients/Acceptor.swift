@@ -14,7 +14,7 @@ struct Acceptor {
     ///
     /// The router then waits up to a second for a routing table, and both waits must end before
     /// the clients' recommended timeout of 4 s. Without a table, reads miss and writes get errors.
-    private static let startTimeout: Duration = .seconds(2)
+    private static let startTimeout: Duration = .milliseconds(1_500)
 
     private let shared: NodeShared
     private let epoll: Int32

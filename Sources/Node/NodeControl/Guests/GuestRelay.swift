@@ -90,7 +90,7 @@ final class GuestRelay {
         }
         while let first = queue.first, now >= first.end {
             var reason = "no node can be reached"
-            // Links outlast a change of password or certificate, so nothing else shows the cause.
+            // Links outlast a change of certificate, so nothing else shows the cause.
             if let lastFailure, now < lastFailure.time + Self.sendTimeout {
                 reason += " (\(lastFailure.text))"
                 problem = lastFailure.text

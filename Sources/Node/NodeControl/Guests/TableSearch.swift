@@ -24,6 +24,8 @@ final class TableSearch {
         var server: Int?
         var askedAt = Instant.distantPast
         var answeredAt = Instant.distantPast
+        /// True if an open link has answered since the last attempt, whose failure is outdated.
+        var isAnsweredByLink = false
         let memberPause = Interval.seconds(.random(in: TableSearch.memberPauseSeconds))
     }
 
@@ -57,11 +59,14 @@ final class TableSearch {
     /// Returns the reason why each address has given no table.
     func problem(at now: Instant) -> String {
         let foreign = foreignServers(at: now)
-        return (probes + (membership.cluster == 0 ? remembered : [])).compactMap { probe in
-            let reason =
-                foreign.contains(probe.place) ? ClusterReplacement.refusal : probe.lastFailure
+        let asked = probes + (membership.cluster == 0 ? remembered : [])
+        let reasons = asked.compactMap { probe -> String? in
+            let failure = probe.isAnsweredByLink ? "" : probe.lastFailure
+            let reason = foreign.contains(probe.place) ? ClusterReplacement.refusal : failure
             return reason.isEmpty ? nil : "\(probe.place.text): \(reason)"
-        }.joined(separator: "; ")
+        }
+        let remedy = "to use the other cluster, list only its nodes, and stop and start this node"
+        return (reasons + (foreign.isEmpty ? [] : [remedy])).joined(separator: "; ")
     }
 
     /// Returns what is wrong with `--servers`, given the members of the newest table.
@@ -89,6 +94,7 @@ final class TableSearch {
             guard isDue(server, members, at: now) else { continue }
             probe.askedAt = now
             if hasLease, let welcome = access.welcome(ofLinkTo: probe.place) {
+                probe.isAnsweredByLink = true
                 record(welcome, of: probe, at: now)
             } else {
                 open(probe, at: now)
@@ -130,6 +136,7 @@ final class TableSearch {
         if probe.state != .open, let server = probe.server {
             membership.record(nil, from: server, at: now)
         }
+        probe.isAnsweredByLink = false
         _ = probe.reset(reason, at: now)
     }
 

@@ -20,8 +20,9 @@ package enum ServerListFault: Equatable, Sendable {
     package var advice: String {
         switch self {
         case .otherCluster(let servers):
-            "another cluster answers at \(servers.map(\.text).joined(separator: ", ")), so"
-                + " machines may miss each other's writes: correct the list, and restart this node"
+            "another cluster than this node's answers at"
+                + " \(servers.map(\.text).joined(separator: ", ")), so machines may miss each"
+                + " other's writes: list only the nodes of the right one, and restart this node"
         case .tooFewMembers(let servers):
             "no member answers at \(servers.map(\.text).joined(separator: ", ")), so a later"
                 + " start may not find the cluster: list current nodes, or start those again"

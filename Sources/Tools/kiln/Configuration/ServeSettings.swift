@@ -286,7 +286,7 @@ struct ServeSettings {
                 + "through \(range.upperBound)"
                 + (unit.map { ", \($0)" } ?? "")
         } catch {}
-        return "it must be a number; \(option.summary)"
+        return "it must be a whole number; \(option.summary)"
     }
 
     private static func arguments(_ setting: Setting) -> [String] {

@@ -51,7 +51,14 @@ extension WholeCluster {
         let (driller, failures) = (ClusterClient.driller, guest.failedRequests)
         let connection = try connectDriller(to: guest.index)
         let kinds: [ClusterOperation.Kind] = [.gets, .set, .set, .add, .delete, .touch]
-        let batch = keys.indices.map { make(choices.pick(kinds) ?? .set, $0, driller) }
+        let drawn = keys.indices.map { make(choices.pick(kinds) ?? .set, $0, driller) }
+        // A backed-up read is not repeated if a later write may be of its key (`WaitingKeys`).
+        let loop = guest.process?.loops[0]
+        let isLast = drawn.map { operation in
+            operation.isPlainRead
+                && keys[operation.key].withUnsafeBytes { loop?.router.isBackedUp($0) == true }
+        }
+        let batch = zip(drawn, isLast).sorted { !$0.1 && $1.1 }.map(\.0)
         clients[driller].open = batch
         world.schedule(.requests(ClusterBatch(connection, batch)), after: 100_000)
         try run(until: world.now + longest)
