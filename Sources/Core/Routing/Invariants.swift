@@ -60,8 +60,10 @@ extension ClusterRouter {
             let read = fills.reads.read(of: queue.pointee.number)
             let held = heldRequests.filter { $0.connection == number }.map(\.slot)
             // Allow extra time: a request made just before the deadline may be held, then sent, and
-            // its reply may wait for a backup.
-            let extra = Interval.milliseconds(backups.plan == nil ? 3_500 : 7_500)
+            // its reply may wait for a backup, or for the end of an interruption.
+            let extra =
+                Interval.milliseconds(backups.plan == nil ? 3_500 : 7_500)
+                + (forwarder.faults.interruptionWait - Outage.writeWait)
             if let read, read.deadline + extra < forwarder.now {
                 throw BrokenInvariant(description: "\(number) is waiting past its deadline")
             }

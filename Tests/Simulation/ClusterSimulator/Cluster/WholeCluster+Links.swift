@@ -199,6 +199,8 @@ extension WholeCluster {
         switch world.network.fate(from: sender, to: receiver, at: world.now) {
         case .delivered(let delay), .doubled(let delay, _): return delay
         case .dropped: return delays.within(200_000_000...1_500_000_000)
+        // The drill that cuts a guest off measures how soon it gives up a link that is really dead.
+        case .cut where isAtPeace && max(sender, receiver) >= options.nodes: return nil
         case .cut:
             return delays.chance(permille: 500) ? nil : delays.within(200_000_000...3_000_000_000)
         }
