@@ -24,7 +24,9 @@ import TextFiles
             if untouched.cluster == nil, node.cluster == ClusterConfiguration() {
                 node.cluster = nil
             }
-            #expect(node == untouched, "--\(option.name) is said to be \(text) by default")
+            #expect(
+                node.withGivenLimits == untouched.withGivenLimits,
+                "--\(option.name) is said to be \(text) by default")
             checked += 1
         }
         #expect(checked > 10)
@@ -116,5 +118,14 @@ import TextFiles
         let settings = ServeSettings(
             arguments: [], environment: ["KILN_PORT": "tcp://10.0.0.1:11211"])
         #expect(try #require(settings.problems.first).text.contains("enableServiceLinks"))
+    }
+}
+
+extension NodeConfiguration {
+    /// The same values, without the record of whether `-c` and `-I` were given.
+    fileprivate var withGivenLimits: Self {
+        var node = self
+        (node.connectionLimit, node.itemSizeLimitBytes) = (connectionLimit, itemSizeLimitBytes)
+        return node
     }
 }
