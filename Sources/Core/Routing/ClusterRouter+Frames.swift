@@ -175,18 +175,15 @@ extension ClusterRouter {
 
     /// Appends a frame that refuses another node's request.
     ///
-    /// The request's `text` is returned only if its sender may still wait for it: with backups, or
-    /// after an interruption of its network.
+    /// The sender needs the request's `text` to retry it. It may know of backups that this node's
+    /// table lacks, so the text is always returned.
     public func refuse(
         _ identifier: UInt64, _ reason: ServeGate.Refusal,
         text: UnsafeRawBufferPointer = UnsafeRawBufferPointer(start: nil, count: 0),
         into output: inout ByteWriter
     ) {
         ServedRequest.refuse(
-            identifier, reason,
-            UnsafeRawBufferPointer(
-                rebasing: text.prefix(hasBackups || reason == .expired ? .max : 0)),
-            epoch: forwarder.epoch, at: now.instant, into: &output)
+            identifier, reason, text, epoch: forwarder.epoch, at: now.instant, into: &output)
     }
 
     /// Applies the note of the request that begins next, after all earlier requests have run.

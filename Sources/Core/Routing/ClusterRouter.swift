@@ -162,6 +162,7 @@ public struct ClusterRouter: ~Copyable {
         responder.begin(at: now.instant)
         guard let gate, case let lease = host.lease else { return }
         gate.pointee.begin(lease, at: now.instant)
+        if now.instant < lease.end { backups.awaited.leaseEnd = lease.end }
         forwarder.faults.noteLease(isHeld: now.instant < lease.end)
         outages.returnWait.noteLease(isHeld: now.instant < lease.end, at: now.instant)
         outages.begin(isReopening: lease.isReopening)

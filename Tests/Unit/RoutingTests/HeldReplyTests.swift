@@ -115,6 +115,16 @@ import Testing
         #expect(frames.first?.payload == [ServeGate.Refusal.unconfirmed.rawValue])
     }
 
+    @Test func aNodeThatStaysWithoutALeaseGivesUpItsHeldReplies() {
+        bench.host.lease.end = bench.now + .milliseconds(500)
+        bench.turn()
+        submit(set(backedUp))
+        bench.pass(milliseconds: 1_999)
+        #expect(bench.deliver(client) == "")
+        bench.pass(milliseconds: 1)
+        #expect(bench.deliver(client).contains("outcome unknown"))
+    }
+
     @Test func aWriteThatHasWaitedForCopiesWaitsForItsBackupToo() throws {
         bench.host.lend(backedUp, at: bench.now)
         submit(set(backedUp))

@@ -23,8 +23,13 @@ struct AwaitedChanges {
         let end: Instant
     }
 
+    /// The time without a serve lease after which a node gives up, because it is being replaced.
+    private static let leaselessWait = Interval.milliseconds(1_500)
+
     /// True if a confirmation may have arrived.
     var isDue = false
+    /// The end of the node's latest serve lease.
+    var leaseEnd = Instant.distantPast
     private var entries: [Entry] = []
     /// The state of each shard's stream during a review.
     private var progress: [BackupSource.Progress?] = []
@@ -47,7 +52,8 @@ struct AwaitedChanges {
     mutating func takeDue(_ host: any RouterHost, at now: Instant)
         -> [(ticket: HeldReplyTable.Ticket, isConfirmed: Bool)]
     {
-        guard isDue || entries.first?.end ?? .distantFuture <= now else { return [] }
+        let isCutOff = !entries.isEmpty && leaseEnd + Self.leaselessWait <= now
+        guard isDue || isCutOff || entries.first?.end ?? .distantFuture <= now else { return [] }
         isDue = false
         var progress = exchange(&self.progress, with: [])
         defer { self.progress = progress }
@@ -65,7 +71,7 @@ struct AwaitedChanges {
             let worst = entry.changes.reduce(BackupSource.Outcome.confirmed) {
                 max($0, outcome(of: $1))
             }
-            guard worst != .unconfirmed || entry.end <= now else { return false }
+            guard worst != .unconfirmed || isCutOff || entry.end <= now else { return false }
             due.append((entry.ticket, worst == .confirmed))
             return true
         }

@@ -3,7 +3,8 @@
 // 1. A command that no node has executed waits for an owner for up to 5 s, and then gets an error.
 // 2. A read goes to the backup node while the owner is lost, silent or without a lease.
 // 3. A request that got no reply is repeated; `Forwarder+Repeats` has the rules for writes.
-// 4. A deletion has no early answer anyway, so it keeps its owed delete (`LoopOutages`).
+// 4. A deletion has no early answer anyway, so it keeps its owed delete (`LoopOutages`). If it was
+//    sent, that delete is its repetition.
 import MemcacheProtocol
 import Placement
 import Primitives

@@ -35,7 +35,7 @@ extension Forwarder {
     /// The unsent bytes on a link above which a write gets the ordinary deadline.
     private static let shortBacklogBytes = 256 << 10
 
-    /// Records a write that waits for an owner, and returns the latest time at which it may run.
+    /// Records a write of a backed-up key, and returns the latest time at which it may run.
     ///
     /// A write that is delayed for longer could replace what its client has written after a
     /// timeout.
@@ -54,8 +54,7 @@ extension Forwarder {
         if request.isRepeat {
             // No node has held a key since epoch 0, so a write that is no longer listed is refused.
             write = repeats[request] ?? write
-            open.pointee.note = open.pointee.note ?? NearNote()
-            open.pointee.note?.repeated = write
+            open.pointee.noteRepeat(of: write)
         } else {
             write.epoch = epoch
             write.id = RepeatedWrite.id(

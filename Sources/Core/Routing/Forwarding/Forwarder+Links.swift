@@ -171,9 +171,11 @@ extension Forwarder {
         on number: Int, _ link: UnsafeMutablePointer<Link>, _ open: UnsafeMutablePointer<OpenLink>,
         _ isReceiving: Bool, _ responder: inout Responder
     ) {
-        // An owner that answers probes may be holding its replies for a silent backup node.
-        let extra = faults.hasBackups && open.pointee.isAnswering ? WaitReason.backup.timeout : nil
-        if extra != nil { faults.hasSlowReplies = true }
+        // An owner that answers probes may be holding its replies for a silent backup node. One
+        // that the table no longer lists has lost its keys, and will get no confirmation.
+        let mayHold = faults.hasBackups && open.pointee.isAnswering && !link.pointee.isRetiring
+        let extra = mayHold ? WaitReason.backup.timeout : nil
+        if mayHold { faults.hasSlowReplies = true }
         while let late = open.pointee.takeExpired(at: now, extendedBy: extra) {
             lose(late, on: link, &responder)
             // The link is not stalled if it is busy receiving a large reply.

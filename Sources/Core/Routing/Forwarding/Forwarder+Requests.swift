@@ -169,7 +169,7 @@ extension Forwarder {
     ) {
         var request = request
         var latest = request.deadline - PendingRequest.turnMargin
-        if request.isBackedUp, request.failure.isOfChange, request.waitsForOwner(faults) {
+        if request.isBackedUp, request.failure.isOfChange {
             latest = prepare(backedUpWrite: &request, text, over: link, open)
         } else if (request.failure.mayBeSoft || request.isBackedUp)
             && request.line == PendingRequest.noLine

@@ -233,6 +233,12 @@ struct OpenLink: ~Copyable {
         return stragglers.contains { $0.request?.mayConflict(request) ?? false }
     }
 
+    /// Marks the next request as the repetition of a write.
+    mutating func noteRepeat(of write: RepeatedWrite) {
+        note = note ?? NearNote()
+        note?.repeated = write
+    }
+
     /// Appends the header of a request's frame, followed by the pending note, if any.
     @inline(__always)
     mutating func encode(_ header: PeerFrame, into output: inout ByteWriter) {

@@ -14,9 +14,7 @@ struct FaultState {
     /// The time for which requests wait if all owners fall silent together.
     var interruptionWait = Outage.writeWait
     /// The owed deletes that have ended since `LoopOutages` last looked.
-    ///
-    /// `epoch` is that of the owner's table, or nil if the delete is not confirmed.
-    var deleteResults: [(number: Int, epoch: UInt64?)] = []
+    var deleteResults: [(number: Int, result: OwedDeletes.Result)] = []
     /// True if a write may have waited for long enough to begin a ``SlowReply``.
     var hasSlowReplies = false
     /// The time at which the slow replies are next checked.

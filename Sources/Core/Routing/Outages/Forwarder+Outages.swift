@@ -34,7 +34,7 @@ extension Forwarder {
         _ request: PendingRequest, on link: UnsafeMutablePointer<Link>, _ responder: inout Responder
     ) {
         guard request.line != PendingRequest.owedDelete else {
-            return faults.deleteResults.append((request.slot, nil))
+            return faults.deleteResults.append((request.slot, .failed))
         }
         if request.waitsForOwner(faults) { return lose(backedUp: request, on: link, &responder) }
         guard let write = link.pointee.doubt(request, parser),
@@ -53,7 +53,7 @@ extension Forwarder {
         let isSoft = faults.answersSoftly && !request.waitsForOwner(faults) && !isLate
         switch links[link]?.pointee.endWrite(request, frame, payload, parser, isSoft: isSoft) {
         case .ordinary, nil: return false
-        case .owedDelete(let epoch): faults.deleteResults.append((request.slot, epoch))
+        case .owedDelete(let result): faults.deleteResults.append((request.slot, result))
         case .refused(let text, let isWhole):
             _ = text.withUnsafeBytes {
                 holdOrFail(request, $0, failedOn: link, isWhole: isWhole, &responder)

@@ -8,8 +8,8 @@ extension Link {
     enum WriteEnd {
         /// The frame is handled like any other.
         case ordinary
-        /// An owed delete has ended; `epoch` is that of the owner's table if it was executed.
-        case owedDelete(epoch: UInt64?)
+        /// An owed delete has ended.
+        case owedDelete(OwedDeletes.Result)
         /// The owner does not execute writes now; `isWhole` is false if it kept the value.
         case refused([UInt8], isWhole: Bool)
     }
@@ -21,8 +21,12 @@ extension Link {
     ) -> WriteEnd {
         if frame.kind == .reply && request.failure.isOfChange { outage = nil }
         guard request.line != PendingRequest.owedDelete else {
-            let isDone = frame.kind == .reply && !payload.dropFirst(6).starts(with: "_ERROR".utf8)
-            return .owedDelete(epoch: isDone ? frame.epoch : nil)
+            guard frame.kind == .reply else {
+                let isInDoubt = payload.first == ServeGate.Refusal.inDoubt.rawValue
+                return .owedDelete(isInDoubt ? .inDoubt : .failed)
+            }
+            let isError = payload.dropFirst(6).starts(with: "_ERROR".utf8)
+            return .owedDelete(isError ? .failed : .executed(epoch: frame.epoch))
         }
         // A key that has moved is no sign of an outage, and an overtaken write must fail.
         guard isSoft, frame.kind == .notExecuted,

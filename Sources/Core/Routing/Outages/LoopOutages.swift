@@ -12,6 +12,7 @@
 // 5. An owed delete is dropped only when an owner has confirmed it.
 // 6. Until a new process may answer its clients (`ServeLease.isReopening`), rule 4 covers all keys.
 // 7. A stopping node gives no early answer, because it might not deliver the delete.
+internal import Coherence
 internal import MemcacheProtocol
 internal import Primitives
 
@@ -196,8 +197,13 @@ struct LoopOutages {
         // A write that was sent can be executed until its deadline.
         let others = forwarder.endOfWrites(to: write.request.hash)
         let since = write.sent == nil ? others : max(others, write.request.deadline)
+        let repetition = write.sent?.sending.attempt.map {
+            OwedDeletes.Target.unlessExecuted($0.first)
+        }
         guard let answer = write.answer,
-            deletes.owe(answer.key, answer.target, since: since, forwarder),
+            deletes.owe(
+                answer.key, answer.target == .any ? repetition ?? .any : answer.target,
+                since: since, forwarder),
             answer.late != nil
         else {
             responder.fail(write.request, isKnown: write.sent == nil)

@@ -4,6 +4,10 @@
 // the owner spare an item that the lost write would not have changed, or that was written later,
 // such as another client's `add` lock. The owner records the key as changed in any case, so that a
 // returning node does not keep its old item.
+//
+// A backup node cannot tell when its items were written, so those flags spare nothing after a
+// takeover. A lost delete of a backed-up key is therefore sent as a repetition, with its receipt.
+internal import Coherence
 internal import DataPlane
 internal import MemcacheProtocol
 internal import Placement
@@ -21,12 +25,23 @@ struct OwedDeletes {
     /// The items that a delete is meant to remove.
     enum Target: Equatable, Sendable {
         case any
+        /// Any item, unless the owner has the receipt of this delete.
+        case unlessExecuted(RepeatedWrite)
         /// The item with this CAS unique.
         case cas(UInt64)
         /// An item that would expire later than this.
         case outliving(exptime: Int64)
         /// No item; the delete only keeps a lost owner's item from coming back.
         case nothing
+    }
+
+    /// The end of one attempt to deliver a delete.
+    enum Result: Sendable {
+        /// The owner has confirmed it under the table of this epoch.
+        case executed(epoch: UInt64)
+        /// The owner cannot tell whether the first attempt has run.
+        case inDoubt
+        case failed
     }
 
     private struct Debt {
@@ -157,6 +172,11 @@ struct OwedDeletes {
             let open = link.pointee.state.open, let debt = debts[key],
             let ownership = Self.ownership(of: key, forwarder)
         else { return false }
+        if case .unlessExecuted(let first) = debt.targets[0] {
+            // The first attempt may run until then, and does not look for a receipt.
+            guard forwarder.now >= debt.since else { return false }
+            open.pointee.noteRepeat(of: first)
+        }
         var request = PendingRequest(
             PeerCommand(.metaDelete, KeyHash(of: key.span.bytes), .silent), of: .nobody,
             slot: nextNumber, isUnordered: false, at: forwarder.now)
@@ -188,7 +208,7 @@ struct OwedDeletes {
         case .cas(let unique): text.append(text: " C\(unique)")
         case .nothing: text.append(" C0")
         case .outliving(let exptime): text.append(text: " Z\(exptime)")
-        case .any: break
+        case .any, .unlessExecuted: break
         }
         // The owner's clock may run up to 2 % faster or slower.
         let age = ((responder.now - debt.since) / 103 * 100).wholeMilliseconds
@@ -204,11 +224,18 @@ struct OwedDeletes {
     /// Handles the deletes that have ended, and returns the owners of the keys that are settled.
     mutating func takeResults(_ forwarder: inout Forwarder) -> [[UInt8]: Ownership] {
         var settled: [[UInt8]: Ownership] = [:]
-        for (number, epoch) in forwarder.faults.deleteResults {
+        for (number, result) in forwarder.faults.deleteResults {
             guard let delete = sent.removeValue(forKey: number) else { continue }
             let key = delete.key
+            var isDone = false
+            switch result {
             // Under a newer table, a lost owner may have brought the item of an `add` back.
-            let isDone = debts[key]?.targets[0] == .nothing ? epoch == delete.epoch : epoch != nil
+            case .executed(let epoch):
+                isDone = debts[key]?.targets[0] != .nothing || epoch == delete.epoch
+            // A second deletion costs a miss, whereas a lost one would undo a logout.
+            case .inDoubt: debts[key]?.targets = [.any]
+            case .failed: break
+            }
             if isDone, debts[key]?.isOutdated == false { debts[key]?.targets.removeFirst() }
             guard debts[key]?.targets.isEmpty == true else {
                 nextPass.append(key)
