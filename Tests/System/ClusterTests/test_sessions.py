@@ -6,6 +6,8 @@ import signal
 import subprocess
 import sys
 
+import pytest
+
 from blackbox.status import await_finding, findings
 from blackbox.waiting import wait_until
 from test_backups import backup, fill, protect
@@ -55,8 +57,11 @@ def reserves(node):
     return json.loads(backup(node, "-o", "json").stdout)["reserves"]
 
 
-def test_sessions_survive_other_keys_and_a_lost_machine_until_they_outgrow_their_reserve(recommended):
-    with recommended(backups=["session:*"], init=["--trusted-network"], threads=1, memory=MEMORY_MIB) as cluster:
+@pytest.mark.parametrize("has_flash", [False, True])
+def test_sessions_survive_other_keys_and_a_lost_machine_until_they_outgrow_their_reserve(recommended, tmp_path, has_flash):
+    flags = ["--flash", f"{tmp_path}/{{node}}:{4 * MEMORY_MIB}m"] if has_flash else []
+    options = {"backups": ["session:*"], "init": ["--trusted-network"], "threads": 1, "memory": MEMORY_MIB}
+    with recommended(3, *flags, **options) as cluster:
         entry, memory, value = cluster.nodes[0], 3 * MEMORY_MIB << 20, b"s" * 2000
         # With their backups, they take a tenth of the memory.
         sessions = [b"session:%d" % number for number in range(memory // 20 // len(value))]
@@ -70,7 +75,8 @@ def test_sessions_survive_other_keys_and_a_lost_machine_until_they_outgrow_their
             size = 4000 if turnover % 10 == 0 else 100_000
             store(entry, [b"page:%d:%d" % (turnover, number) for number in range(memory // size)], b"p" * size)
             assert lost(sessions[: len(sessions) // 2] if turnover % 5 == 0 else []) == []
-        assert all(int(node.statistics()["evictions"]) > 0 for node in cluster.nodes)
+        evicted = "extstore_objects_written" if has_flash else "evictions"
+        assert all(int(node.statistics()[evicted]) > 0 for node in cluster.nodes)
         found = wait_until(lambda: rows if len(rows := reserves(entry)) == 3 else None, "all nodes report")
         assert {(row["limit_bytes"], row["evictions"]) for row in found} == {((MEMORY_MIB << 20) // 4, 0)}
         assert 1 < sum(row["bytes"] for row in found) / (2 * len(sessions) * len(value)) < 1.1
@@ -81,6 +87,8 @@ def test_sessions_survive_other_keys_and_a_lost_machine_until_they_outgrow_their
         cluster.power_off(1)
         cluster.await_ring(2)
         assert lost(sessions) == []
+        if has_flash:
+            return  # Sessions beyond the reserve go to flash.
 
         protect(entry)
         store(entry, [b"session:large:%d" % number for number in range(2 * memory // 100_000)], b"s" * 100_000)
