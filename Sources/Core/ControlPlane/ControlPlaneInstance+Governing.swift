@@ -114,6 +114,7 @@ extension ControlPlaneInstance {
         of member: Member, _ leaderState: LeaderState, at now: Instant
     ) -> Departure? {
         if leaderState.restarts.isRestarting(member.id, in: state.topology, at: now) { return nil }
+        if isReplacedByBackups(member, at: now) { return .died }
         if member.id != id {
             guard let known = swim.member(member.id) else {
                 // SWIM has never seen this member, or has forgotten it.
@@ -158,9 +159,9 @@ extension ControlPlaneInstance {
                 leaderState?.restarts.isInPlace(member, topology, at: now) == true
             if let index = topology.memberIndex(of: member.id) {
                 let present = topology.members[index]
-                guard present.bootID <= member.bootID, !present.isSame(as: member) else {
-                    continue
-                }
+                guard present.bootID <= member.bootID, !present.isSame(as: member),
+                    !isReplacedByBackups(present, at: now)
+                else { continue }
                 // Admit a restarted node only after its previous process's lease has ended.
                 if present.bootID < member.bootID, let leaderState,
                     !leaderState.restarts.mayReplace(

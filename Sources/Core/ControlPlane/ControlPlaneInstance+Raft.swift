@@ -293,7 +293,12 @@ extension ControlPlaneInstance {
             handOffs.note(command, patience: .milliseconds(settings.returnMilliseconds), at: now)
         }
         if let before, let after = state.topology, before.epoch != after.epoch {
-            if !isNear {
+            // A node that is back before its removal has kept no client waiting for longer.
+            let isBack =
+                if case .remove(let node, let bootID, .died) = command {
+                    hasHeir(node, bootID: bootID)
+                } else { false }
+            if !isNear, !isBack {
                 quarantines.note(command, isListed: before.placement.clientsChooseNode, at: now)
             }
             settled.add(before, after)
@@ -302,6 +307,7 @@ extension ControlPlaneInstance {
             announce(command, before, after, time, &effects)
             heat.note(command, epoch: after.epoch, at: now)
             handOffs.remove(allBut: after.handOffs)
+            handOffs.noteTakeover(from: before, to: after, at: now)
             reviewLocks(hasSkippedEntries: false, at: now, &effects)
         }
         if state.pins != pins {

@@ -17,6 +17,8 @@ public struct ControlPlaneSettings: Equatable, Sendable {
     /// The number of voters; 0 chooses 1 for fewer than 3 nodes, 3 for fewer than 7, and 5
     /// otherwise.
     public var voters = 0
+    /// True if a node that stops in order is expected back, and keeps a vote that no other can take.
+    public var keepsVotes = false
 
     /// The interval between serve lease requests, chosen so that four fit in one lease.
     public var leaseAskMilliseconds = 400

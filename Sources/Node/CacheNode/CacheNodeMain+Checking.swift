@@ -80,8 +80,11 @@ extension CacheNodeMain {
 
 extension NodeConfiguration {
     /// The data directory, if it does not exist yet and is to hold the flash file.
-    var newFlashFolder: String? {
-        guard let folder = cluster?.dataDirectory, let path = flash?.path,
+    var newFlashFolder: String? { newDataDirectory(holding: flash?.path) }
+
+    /// Returns the data directory if it does not exist yet, and `path` is directly in it.
+    func newDataDirectory(holding path: String?) -> String? {
+        guard let folder = cluster?.dataDirectory, let path,
             path.split(separator: "/").dropLast() == folder.split(separator: "/")[...]
         else { return nil }
         return access(folder, F_OK) == 0 ? nil : folder

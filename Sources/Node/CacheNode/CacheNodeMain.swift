@@ -51,7 +51,9 @@ public enum CacheNodeMain {
         // An heir writes this file early, because a failure must come before it serves.
         if inheritance != nil { try writePorts(configuration, listeners, sockets, pages) }
         // If this fails, opening the file reports it.
-        if let folder = configuration.newFlashFolder { mkdir(folder, 0o700) }
+        for path in [configuration.flash?.path, configuration.saveFile] {
+            if let folder = configuration.newDataDirectory(holding: path) { mkdir(folder, 0o700) }
+        }
         var flashFile: FlashFile?
         if let settings = configuration.flash { flashFile = try FlashFile.open(settings, logger) }
         let memory = try MemoryFile.open(

@@ -85,7 +85,7 @@ extension NodeShared {
         guard memory.saveLock != nil else {
             return logger.warning("no items are saved: \(path) could not be locked at startup")
         }
-        if let cluster, !cluster.knows(memory.header.owner.bootID) {
+        if let cluster, !cluster.mayOwnItems(of: memory.header.owner.bootID) {
             return logger.notice("no items are saved: other nodes have taken over the keys")
         }
         if let cluster = configuration.cluster, cluster.dataDirectory == nil {
@@ -134,11 +134,12 @@ extension NodeConfiguration {
 }
 
 extension ClusterShared {
-    /// Returns true if the routing table lists this node with the given boot ID.
+    /// Returns false if other nodes are known to have taken over the keys of a process's items.
     ///
-    /// If it does, no other node has taken over this node's keys. Until this process has rejoined
-    /// the cluster, the routing table lists the previous process's boot ID.
-    fileprivate func knows(_ bootID: UInt64) -> Bool {
-        table.withLock { $0 }?.topology.lists(member.id, bootID: bootID) ?? false
+    /// Until this process is admitted, its items are those of the previous one. Its table is then
+    /// the stored one, which may be older than that process.
+    fileprivate func mayOwnItems(of owner: UInt64) -> Bool {
+        guard owner == bootID else { return owner != 0 }
+        return table.withLock { $0 }?.topology.lists(member.id, bootID: owner) ?? false
     }
 }

@@ -266,7 +266,7 @@ import Testing
         }
         + [.switchHandOff(0), .endHandOff(1), .abortHandOff(.max), .beginCold(3)]
         + [.steer(.pause), .steer(.resume), .steer(.keep(a)), .steer(.unweigh(NodeID(0)))]
-        + [.steer(.drain(.init(a, bootID: .max))), .steer(.weigh(.init(a, 0)))]
+        + [.steer(.drain(.init(a, bootID: .max, isStop: true))), .steer(.weigh(.init(a, 0)))]
         + [.pin(Pin(key: [0, 255], copies: 64)), .unpin([0, 255]), .unpin([])]
         + [.tell([ReportedAddress(member: a, bootID: 5, address: "192.0.2.1")])]
         + [Command.answer(softly: true), Command.answer(softly: false)]

@@ -1,4 +1,4 @@
-// Passes an owner's reports on its backup, and the leader's changes of backup roles, to the log.
+// Passes an owner's reports on its backup, and the leader's decisions about backups, to the log.
 import Placement
 public import Primitives
 import Raft
@@ -36,6 +36,31 @@ extension ControlPlaneInstance {
             case .stuck: topology.members.count { $0.weight > 0 && !$0.isNear } > 2
             }
         if isNews { propose(.backup(report, of: id), for: .backup, at: now, &effects) }
+    }
+
+    /// Returns true if a member has crashed, and its backup nodes take over although it is back.
+    ///
+    /// Its new process has the items, but not the receipts of the writes that were in flight. It
+    /// returns as a previous owner, and gets the unchanged items back with its arcs. It keeps them if
+    /// they could not return, or if a backup node lacks some of their items.
+    func isReplacedByBackups(_ member: Member, at now: Instant) -> Bool {
+        guard hasHeir(member.id, bootID: member.bootID), let topology = state.topology,
+            settings.movesItems, !state.operatorOverrides.isPaused,
+            state.backups.counts(of: member.id).allSatisfy({ $0.missing == 0 }),
+            leaderState?.restarts.isRestarting(member.id, in: topology, at: now) == false
+        else { return false }
+        return topology.hasReceipts(of: member.id) { node in
+            process(of: node.id).map { $0.status == .alive && $0.bootID == node.bootID } ?? false
+        }
+    }
+
+    /// Returns true if a newer process of a node has inherited the items of this one.
+    func hasHeir(_ node: NodeID, bootID: UInt64) -> Bool {
+        process(of: node).map { $0.bootID > bootID && $0.metadata.heirOf == bootID } ?? false
+    }
+
+    private func process(of node: NodeID) -> SWIMInstance.Member? {
+        node == id ? swim.myself : swim.member(node)
     }
 
     /// Returns true if the table is to get backup roles, once its hand-offs have ended.

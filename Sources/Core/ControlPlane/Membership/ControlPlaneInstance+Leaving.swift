@@ -1,6 +1,6 @@
 // A graceful departure has four steps. The node hands off its items; leaves the routing table, so
 // that others own its keys; gives up its vote, so that no quorum depends on it; and leaves SWIM, so
-// that it is not suspected.
+// that it is not suspected. ControlPlaneInstance+KeptVotes.swift has the exceptions.
 
 import Placement
 import Primitives
@@ -36,6 +36,12 @@ extension ControlPlaneInstance {
     mutating func continueLeaving(at now: Instant, _ effects: inout [Effect]) {
         guard let step = leaving?.step else { return }
         if decidesNothing, step != .membership { return leaveMembership(at: now, &effects) }
+        if step != .membership, isExpectedBack(id), isMajorityStopping {
+            guard let topology = state.topology, topology.memberIndex(of: id) != nil else {
+                return leaveMembership(at: now, &effects)
+            }
+            return stopAsMember(of: topology, at: now, &effects)
+        }
         switch step {
         case .items: leaveItems(at: now, &effects)
         case .table: leaveTable(at: now, &effects)
@@ -86,8 +92,16 @@ extension ControlPlaneInstance {
             self.leaving?.step = .membership
             return effects.append(.left)
         }
-        guard !state.operatorOverrides.isDraining(id, bootID: identity.bootID) else { return }
-        proposeToLeave(.steer(.drain(.init(id, bootID: identity.bootID))), at: now, &effects)
+        _ = logDrain(at: now, &effects)
+    }
+
+    /// Proposes this node's drain, or returns true if the log has it already.
+    mutating func logDrain(at now: Instant, _ effects: inout [Effect]) -> Bool {
+        let drain = OperatorOverrides.Drain(
+            id, bootID: identity.bootID, isStop: settings.keepsVotes)
+        guard !state.operatorOverrides.drains.contains(drain) else { return true }
+        proposeToLeave(.steer(.drain(drain)), at: now, &effects)
+        return false
     }
 
     /// A drained member that must take keys again, because no owner will remain.
@@ -152,7 +166,7 @@ extension ControlPlaneInstance {
         // Wait until this node has installed a routing table that no longer lists it, and another
         // node is the leader.
         let isSettled = installedEpoch >= (state.topology?.epoch ?? 0)
-        let isFree = !voters.contains(id) && raft.role != .leader
+        let isFree = (!voters.contains(id) || keepsOwnVote) && raft.role != .leader
         guard !(isSettled && isFree), isAnotherOwnerLive, now < leaving.deadline else {
             return leaveMembership(at: now, &effects)
         }
@@ -169,7 +183,7 @@ extension ControlPlaneInstance {
     ///
     /// If none is, a leaving node has nothing to wait for. The last owner cannot leave the routing
     /// table, and nodes without keys, such as near nodes, cannot keep the cluster running.
-    private var isAnotherOwnerLive: Bool { !otherLiveOwners.isEmpty }
+    var isAnotherOwnerLive: Bool { !otherLiveOwners.isEmpty }
 
     private var otherLiveOwners: [Member] {
         (state.topology?.members ?? []).filter {

@@ -1,6 +1,6 @@
 // Membership in the control plane: starting, founding, and the interface to SWIM.
 
-import Placement
+public import Placement
 public import Primitives
 import Raft
 import SWIM
@@ -22,8 +22,12 @@ extension ControlPlaneInstance {
         }
     }
 
-    /// The addresses of the members in the snapshot and in the later, possibly uncommitted entries.
     private var knownAddresses: [SWIMInstance.Address] {
+        storedMembers.filter { $0.id != id }.map { SWIMInstance.Address($0.peer.text) }
+    }
+
+    /// The members in the snapshot and in the later, possibly uncommitted entries.
+    public var storedMembers: [Member] {
         var members = state.topology?.members ?? []
         for index in raft.firstIndex..<raft.lastIndex + 1 {
             guard case .command(let bytes)? = raft.entry(at: index)?.payload,
@@ -32,7 +36,7 @@ extension ControlPlaneInstance {
             members.removeAll { $0.id == member.id }
             members.append(member)
         }
-        return members.filter { $0.id != id }.map { SWIMInstance.Address($0.peer.text) }
+        return members
     }
 
     /// Founds a cluster alone; others join it.

@@ -43,7 +43,9 @@ extension ControlPlaneInstance {
         guard let leaderState else { return nil }
         let (present, wanted) = (raft.configuration, wantedVoters)
         let fit = candidates(topology, present, at: now)
-        let members = present.members.filter { !isBystander($0) }
+        let members = present.members.filter {
+            !isBystander($0) && !(fit.isEmpty && mayKeepVote($0))
+        }
         if let stranger = stranger(among: members, topology, at: now) {
             // If one of three healthy voters is leaving, add its replacement first: four voters
             // survive a failure, but two do not.
@@ -102,7 +104,7 @@ extension ControlPlaneInstance {
         // serve clients until it is demoted.
         guard let unfit, unfit != id else { return nil }
         let isUseless =
-            hasDeparted(unfit) || hasLostEntries(unfit)
+            givesUpVote(unfit) || hasLostEntries(unfit)
             || leaderState.entry(unfit)?.mayVote == false
         guard isUseless else { return nil }
         return safeRemoval(to: unfit, .demote(unfit), present, at: now)
@@ -164,6 +166,8 @@ extension ControlPlaneInstance {
     private func hasLostEntries(_ voter: NodeID) -> Bool {
         raft.followers.contains { $0.id == voter && $0.hasLostEntries }
     }
+
+    private func givesUpVote(_ voter: NodeID) -> Bool { hasDeparted(voter) && !mayKeepVote(voter) }
 
     /// Returns true if a node's current process has left gracefully.
     func hasDeparted(_ node: NodeID) -> Bool {
@@ -284,7 +288,7 @@ extension ControlPlaneInstance {
         let patience: Duration = .milliseconds(settings.voterReplacementMilliseconds)
         return present.voters.first { voter in
             if voter == id { return !hasDisk || topology.memberIndex(of: id) == nil }
-            if hasDeparted(voter) || hasLostEntries(voter) { return true }
+            if givesUpVote(voter) || hasLostEntries(voter) { return true }
             if leaderState.absentVoters.contains(where: {
                 $0.id == voter && now >= $0.since.advanced(by: patience)
             }) {

@@ -102,7 +102,8 @@ extension ControlPlaneInstance {
                 return .abortHandOff(handOff.id)
             case (.copying, .caughtUp)
             where isAlive(handOff.target) && !isRestarting(handOff.target, at: now)
-                && !isRestarting(handOff.source, at: now) && topology.hasBackedUp(handOff):
+                && !isRestarting(handOff.source, at: now) && topology.hasBackedUp(handOff)
+                && now >= handOffs.takeoverEnd:
                 return .switchHandOff(handOff.id)
             case (.copying, .failed):
                 handOffs.noteFailure(

@@ -39,6 +39,8 @@ extension ControlPlaneInstance {
             // go to a member that has none of their items.
             topology.owns(present.id) || topology.hasBackupsToPassOn(present.id)
                 || topology.handOffs.contains(where: { $0.target == present.id })
+                // A member that stops with the majority keeps its backups for the next start.
+                || isMajorityStopping
         else { return wanted }
         return present.weight
     }

@@ -27,6 +27,8 @@ struct HandOffScheduler: Sendable {
 
     /// The time after which a hand-off report expires, unless its sender repeats it.
     private static let reportLifetime: Duration = .milliseconds(500)
+    /// The time in which the writes that a lost owner has not answered reach its backup node.
+    private static let takeoverTime: Duration = .seconds(1)
     /// The first backoff in milliseconds, which doubles after each failure.
     private static let firstPause = 1_000
 
@@ -44,6 +46,8 @@ struct HandOffScheduler: Sendable {
     var largePart: Double { min(0.5, 5 * part) }
     /// Rebalancing waits until this time, because a lost member may come back.
     private(set) var returnEnd = Instant(nanoseconds: .min)
+    /// No hand-off switches before this time, because writes may be repeated after a takeover.
+    private(set) var takeoverEnd = Instant(nanoseconds: .min)
     private var news: [(report: HandOffReport, at: Instant)] = []
     private var paused: [Pause] = []
     /// The source and target pairs whose last hand-off failed, oldest failure first.
@@ -67,6 +71,16 @@ struct HandOffScheduler: Sendable {
         case .join, .admit: returnEnd = Instant(nanoseconds: .min)
         default: break
         }
+    }
+
+    /// Keeps arcs at a backup node that has just taken them over, since only it has their receipts.
+    mutating func noteTakeover(from before: Topology, to after: Topology, at now: Instant) {
+        guard before.hasBackupRoles,
+            before.members.contains(where: {
+                !after.lists($0.id, bootID: $0.bootID) && before.owns($0.id)
+            })
+        else { return }
+        takeoverEnd = now.advanced(by: Self.takeoverTime)
     }
 
     /// Returns the transfers that are still needed, given the item count of each range.

@@ -11,10 +11,12 @@ public struct OperatorOverrides: Equatable, Sendable {
         public var member: NodeID
         /// The drained process's boot ID; a restart ends the drain.
         public var bootID: UInt64
+        /// True if the process drains because it is stopping; older releases drop this.
+        public var isStop: Bool
 
         /// Creates a drain of one process.
-        public init(_ member: NodeID, bootID: UInt64) {
-            (self.member, self.bootID) = (member, bootID)
+        public init(_ member: NodeID, bootID: UInt64, isStop: Bool = false) {
+            (self.member, self.bootID, self.isStop) = (member, bootID, isStop)
         }
     }
 
@@ -63,7 +65,7 @@ public struct OperatorOverrides: Equatable, Sendable {
 
     /// Returns true if a process is being drained.
     public func isDraining(_ member: NodeID, bootID: UInt64) -> Bool {
-        drains.contains(Drain(member, bootID: bootID))
+        drains.contains { $0.member == member && $0.bootID == bootID }
     }
 
     /// Returns a member's weight override, if any.
@@ -130,6 +132,7 @@ struct WrittenOverride: ProtobufMessage {
     private var kind: UInt64
     private var member = NodeID(0)
     private var number: UInt64 = 0
+    private var isStop = false
 
     private init(kind: UInt64) { self.kind = kind }
 
@@ -141,7 +144,9 @@ struct WrittenOverride: ProtobufMessage {
         switch change {
         case .pause: self.init(as: .pause)
         case .resume: self.init(as: .resume)
-        case .drain(let drain): self.init(as: .drain, drain.member, drain.bootID)
+        case .drain(let drain):
+            self.init(as: .drain, drain.member, drain.bootID)
+            isStop = drain.isStop
         case .keep(let member): self.init(as: .keep, member)
         case .weigh(let item): self.init(as: .weigh, item.member, UInt64(clamping: item.weight))
         case .unweigh(let member): self.init(as: .unweigh, member)
@@ -152,6 +157,7 @@ struct WrittenOverride: ProtobufMessage {
         try fields.varint(1, &kind)
         try fields.id(2, &member)
         try fields.varint(3, &number)
+        try fields.bool(4, &isStop)
     }
 
     /// The change; nil if it is from a newer release.
@@ -159,7 +165,7 @@ struct WrittenOverride: ProtobufMessage {
         switch Kind(rawValue: kind) {
         case .pause: .pause
         case .resume: .resume
-        case .drain: .drain(OperatorOverrides.Drain(member, bootID: number))
+        case .drain: .drain(OperatorOverrides.Drain(member, bootID: number, isStop: isStop))
         case .keep: .keep(member)
         case .weigh: .weigh(OperatorOverrides.Weight(member, Int(clamping: number)))
         case .unweigh: .unweigh(member)

@@ -186,6 +186,19 @@ extension Topology {
 
     // MARK: Promotion
 
+    /// Returns true if running nodes would take over all arcs of an owner, with their receipts.
+    public func hasReceipts(of owner: NodeID, on isRunning: (Member) -> Bool) -> Bool {
+        guard hasBackupRoles, let index = memberIndex(of: owner) else { return false }
+        let pieces = backupPieces.filter { $0.owner == index }
+        return !pieces.isEmpty
+            && pieces.allSatisfy { piece in
+                guard let role = piece.holders.first(where: \.isWhole), role.state != .doubtful,
+                    let node = memberIndex(of: role.node)
+                else { return false }
+                return isRunning(members[node])
+            }
+    }
+
     /// Returns the arcs that backup nodes take over if the members change to `future`.
     func promotions(among future: [Member]) -> [Promotion] {
         guard !backups.isEmpty || hasBackupRoles else { return [] }

@@ -70,7 +70,9 @@ extension ControlThread {
         if let topology = instance.topology, let index = topology.memberIndex(of: id) {
             return topology.members[index].name
         }
-        return id.description
+        // A stopped voter is in neither gossip nor the table after a restart.
+        let removed = instance.state.addresses.entries.first { $0.member.id == id }
+        return removed?.member.name ?? id.description
     }
 
     func hexadecimal(_ number: UInt64) -> String { String(number, radix: 16) }

@@ -65,7 +65,7 @@ extension ControlThread {
     }
 
     /// The maximum number of names kept: twice the maximum cluster size.
-    private static let nameLimit = 2_048
+    static let nameLimit = 2_048
 
     private func learnNames(from event: Event) {
         let name: String

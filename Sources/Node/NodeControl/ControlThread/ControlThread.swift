@@ -93,6 +93,10 @@ final class ControlThread {
         self.cluster = cluster
         self.disk = disk
         self.instance = instance
+        // Without a majority the log is never applied, and the voters to start need their names.
+        for member in instance.storedMembers.suffix(Self.nameLimit / 2) {
+            memberNames[member.id] = member.name
+        }
         workspace = cluster.tls == nil ? nil : TLSWorkspace()
         datagrams = sockets.datagrams
         listeners = sockets.listeners

@@ -66,7 +66,9 @@ struct ClusterPlan {
     func settings(of node: PlannedNode, isFounder: Bool) -> [String] {
         var lines = [
             "# Written by `kiln init`; see kiln.conf(5).", "node-name = \(node.name.text)",
-            "memory-limit = \(mebibytes)", "memory-file = systemd", "data-dir = /var/lib/kiln", "",
+            "memory-limit = \(mebibytes)", "memory-file = systemd", "data-dir = /var/lib/kiln",
+            "save-to = /var/lib/kiln/items", "save-timeout = \(saveSeconds)", "keep-vote = true",
+            "",
         ]
         lines += addresses(of: node)
         lines += ["join = \(hostList)", "cluster-key-file = /etc/kiln/cluster.key"]
@@ -75,7 +77,14 @@ struct ClusterPlan {
             ? ["insecure = true    # clients need no login"]
             : ["auth-file = /etc/kiln/users", "tls-cert = /etc/kiln/node.pem"]
         if clients == .balancer { lines.append(Self.interruptionWait) }
+        // `save-to` alone would mean `keep`, with which such clients can read stale values.
+        if clients == .serverList { lines.append("after-outage = auto") }
         return isFounder ? lines + foundingSettings : lines
+    }
+
+    /// The time in which a disk that writes 50 MiB a second saves a full node.
+    private var saveSeconds: Int {
+        min(10 + mebibytes / 50, NodeConfiguration.saveRange.upperBound)
     }
 
     /// The setting of the nodes that forward most requests; many clients time out after 1 s.

@@ -82,6 +82,9 @@ struct NextSteps {
         if plan.nodes.count < 3 {
             notes.append("With fewer than three nodes, losing one machine can stop the cluster.")
         }
+        notes.append(
+            "Each node needs \(plan.mebibytes) MiB free in /var/lib/kiln, to save its items when all stop."
+        )
         if plan.backups.isEmpty {
             notes.append("No keys are backed up. For sessions, see `kiln backup --help`.")
         }

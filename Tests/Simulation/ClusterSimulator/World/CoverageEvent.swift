@@ -81,7 +81,9 @@ public enum CoverageEvent: Int, CaseIterable, Sendable {
     case valuesMoved, changesDuringMoves, flushesDuringMoves, movesCutShort
     case machinesLostWithBackups, ownersLostWithWrites, discardedKeysBackedUp, backupNodesLagging
     /// Machines that were lost during a planned event, and writes that were sent again.
-    case machinesLostInEvents, writesRepeated
+    case machinesLostInEvents, writesRepeated, deletesRepeated
+    /// Clusters that were stopped in order, and started again without one of their nodes.
+    case majoritiesStarted
 }
 
 extension CoverageEvent {
@@ -123,7 +125,7 @@ extension CoverageEvent {
         .repliesHeld, .writesBackedUp, .backupReads, .backupsStuck, .backupMessagesDelayed,
         .machinesLostWithBackups, .ownersLostWithWrites, .discardedKeysBackedUp,
         .backupNodesLagging,
-        .machinesLostInEvents, .writesRepeated,
+        .machinesLostInEvents, .writesRepeated, .deletesRepeated, .majoritiesStarted,
     ]
 
     /// The events of a cluster with flash.

@@ -131,7 +131,8 @@ extension WholeCluster {
         let links = try blockLinks(of: entry) { $0.receiver == owner }
         try run(until: world.now + 50_000_000)
         var absence: Int64 = 0
-        if backups.random.chance(permille: 400) {
+        let isInPlace = backups.random.chance(permille: 400)
+        if isInPlace {
             // The new process has the item, but not the receipt.
             let bootID = nodes[owner].process?.bootID
             try restartInPlace(owner)
@@ -143,6 +144,34 @@ extension WholeCluster {
         for link in links { link.isBlocked = false }
         try run(until: world.now + absence)
         try run(atMost: 2 * Self.outagePatience) { _ in write.isAnswered }
+        guard write.isAcknowledged || isInPlace || !backups.hasRoles || !settings.movesItems else {
+            throw Finding("a write in flight survives its owner's crash", write.brief)
+        }
+        try settle(within: ClusterSimulation.recovery, "a lost owner comes back")
+    }
+
+    /// Loses the reply to a forwarded delete, stores the key again, and then loses the owner.
+    ///
+    /// The new item stands for another client's lock, which the delete must not remove.
+    mutating func loseReplyToDelete() throws(Finding) {
+        guard backups.hasRoles, let list = try awaitProtection(), isMissingNoDisk else { return }
+        let owners = nodes.indices.filter { !backedUpKeys(of: $0, list).isEmpty }
+        guard let owner = backups.random.pick(owners),
+            let key = backups.random.pick(backedUpKeys(of: owner, list)),
+            let backup = leaderControl?.topology?.backup(of: nodes[owner].id),
+            let entry = nodes.first(where: { $0.index != owner && $0.id != backup.node })?.index
+        else { return }
+        world.note("drill: the reply to a delete of key-\(key) is lost, and \(nodes[owner].name)")
+        let delete = make(.delete, key, ClusterClient.driller, seconds: 0)
+        sendAsDriller(delete, over: try connectDriller(to: entry))
+        try run(atMost: Self.drillPatience) { _ in delete.executions > 0 || delete.isAnswered }
+        let links = try blockLinks(of: entry) { $0.receiver == owner }
+        let value = try store(key, through: [owner], attempts: 1)
+        if delete.executions > 0, !delete.isAnswered { world.coverage.add(.deletesRepeated) }
+        stop(owner, losingPower: false, forHowLong: Self.lossTime)
+        for link in links { link.isBlocked = false }
+        try run(until: world.now + Self.lossTime)
+        if delete.executions > 0 { try expect(key, toBe: value, at: entry) }
         try settle(within: ClusterSimulation.recovery, "a lost owner comes back")
     }
 

@@ -27,14 +27,16 @@ extension WholeCluster {
             // Some values must be found by a scan, which a new prefix starts.
             if backups.random.chance(permille: 400) {
                 try backUp(adding: [Array("other-\(world.now)".utf8)], removing: [])
-                _ = try awaitProtection()
             }
+            _ = try awaitProtection()
             try loseMachine(&values)
         }
         try loseMachineDuringEvent(&values)
+        if settings.keepsVotes { try stopAllAndStartMajority(&values) }
         if backups.random.chance(permille: 500) { try delayBackupNode() }
         if backups.random.chance(permille: 350) { try loseOwnerWithWrite() }
         if backups.random.chance(permille: 350) { try loseReplyAndOwner() }
+        if backups.random.chance(permille: 350) { try loseReplyToDelete() }
         if backups.random.chance(permille: 350) { try backUpDiscardedKeys() }
         (areClientsHeld, backups.isDrilling) = (false, false)
         try backUp(adding: [], removing: leaderControl?.topology?.ring.backups.prefixes ?? [])
@@ -103,9 +105,7 @@ extension WholeCluster {
         let end = world.now + Self.lossTime + 3_000_000_000
         while world.now < end, let key = backups.random.pick(values.keys.sorted()) {
             if backups.random.chance(permille: 150) {
-                // The heir of a memory file has the items, but not the receipts.
-                let mayBeUnknown = loss == .quickRestart || !backups.hasRoles
-                values[key] = try store(key, through: others, attempts: mayBeUnknown ? 3 : 1)
+                values[key] = try store(key, through: others, attempts: backups.hasRoles ? 1 : 3)
             }
             try expect(key, toBe: values[key], at: backups.random.pick(others) ?? 0)
             try run(until: world.now + backups.random.within(0...60_000_000))
@@ -136,6 +136,7 @@ extension WholeCluster {
 
     mutating func expect(_ key: Int, toBe value: String?, at entry: Int) throws(Finding) {
         let (read, reply) = try carryOut(.gets, key, at: entry, patience: Self.outagePatience)
+        if value == nil, reply == .miss { return }
         guard case .hit(let found, _) = reply, found == value else {
             throw Finding(
                 "a protected item survives the loss of one machine",

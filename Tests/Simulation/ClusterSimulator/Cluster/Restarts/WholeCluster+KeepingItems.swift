@@ -13,11 +13,13 @@ extension WholeCluster {
     private static let slowestLoading: Int64 = 3_000_000_000
 
     /// Gives most nodes a memory file, saved items or both, in most seeds.
+    ///
+    /// Fixed machines have both, as `kiln init` sets them up.
     mutating func assignItemFiles() {
-        guard keeping.chance(permille: 800) else { return }
+        guard keeping.chance(permille: 800) || settings.keepsVotes else { return }
         for node in nodes {
-            node.keeper.usesMemoryFile = keeping.chance(permille: 750)
-            node.keeper.saves = keeping.chance(permille: 650)
+            node.keeper.usesMemoryFile = keeping.chance(permille: 750) || settings.keepsVotes
+            node.keeper.saves = keeping.chance(permille: 650) || settings.keepsVotes
         }
     }
 
@@ -144,15 +146,18 @@ extension WholeCluster {
         }
         guard node.keeper.saves else { return }
         node.keeper.saved = nil
-        guard node.hasDisk,
-            process.table?.topology.lists(node.id, bootID: header.owner.bootID) == true
+        let owner = header.owner.bootID
+        guard node.hasDisk, owner != 0,
+            owner != process.bootID || process.table?.topology.lists(node.id, bootID: owner) == true
         else { return }
         var clocks = node.keeper.clocks(at: world.now)
         clocks.sinceBoot = now.nanoseconds + process.items.origin
         header.recordTime(clocks)
         // The time or the disk space may run out before all segments are written.
         let pages = process.items.pool.pages
-        let segments = pages.savableSegments.filter { _ in !keeping.chance(permille: 100) }
+        let segments = pages.savableSegments.filter { _ in
+            !keeping.chance(permille: 100) || backups.isDrilling
+        }
         node.keeper.saved = SavedCopy(segments, of: pages)
         world.note("\(node.name) saves \(segments.count) segments")
         if keeping.chance(permille: 400) {

@@ -1,0 +1,68 @@
+import ControlPlane
+import Placement
+import Primitives
+import Raft
+import SWIM
+import Testing
+
+/// Orderly stops in a cluster with `--keep-vote`.
+@Suite struct KeptVoteTests {
+    private var cluster = TestNodes()
+    private let names = ["a", "b", "c"]
+
+    init() throws {
+        cluster.settings.keepsVotes = true
+        try cluster.start("a", .found(RingSettings()))
+        for name in ["b", "c"] { try cluster.start(name, .join(["a:21211"])) }
+        cluster.run(milliseconds: 3_000)
+        try #require(cluster.members("a") == names && voters(at: "a") == names)
+    }
+
+    private func voters(at name: String) -> [String] {
+        let voters = cluster[name].instance.raft.configuration.voters
+        return (names + ["d"]).filter { voters.contains(Member.id(ofName: $0)) }
+    }
+
+    /// Stops nodes together, and lets the others react.
+    private mutating func stop(_ stopping: String...) {
+        for name in stopping { cluster.step(.leave, on: name) }
+        for _ in 0..<300 {
+            cluster.run(milliseconds: 10)
+            for name in stopping where cluster.nodes[name]?.hasLeft == true {
+                cluster.nodes[name] = nil
+            }
+        }
+        #expect(stopping.allSatisfy { cluster.nodes[$0] == nil })
+    }
+
+    @Test(arguments: ["a", "b"])
+    mutating func theFirstToStopLeavesTheTableAndTheSecondStays(first: String) {
+        let second = first == "a" ? "b" : "a"
+        stop(first)
+        #expect(cluster.members("c") == [second, "c"] && voters(at: "c") == names)
+        stop(second)
+        #expect(cluster.members("c") == [second, "c"] && voters(at: "c") == names)
+    }
+
+    @Test mutating func aDrainedNodeThatRunsStillCounts() {
+        let drain = OperatorOverrides.Drain(Member.id(ofName: "c"), bootID: 1)
+        cluster.step(.request(.steer(.drain(drain)), ticket: 1), on: "a")
+        cluster.run(milliseconds: 100)
+        stop("b")
+        #expect(cluster.members("a") == ["a", "c"])
+    }
+
+    @Test mutating func anotherMemberTakesTheVote() throws {
+        try cluster.start("d", .join(["a:21211"]))
+        cluster.run(milliseconds: 2_000)
+        stop("b")
+        #expect(voters(at: "c") == ["a", "c", "d"])
+    }
+
+    @Test mutating func aNodeThatLeavesForGoodGivesUpItsVote() {
+        stop("a")
+        cluster.step(.request(.retire, ticket: 1), on: "b")
+        stop("b")
+        #expect(voters(at: "c") == ["c"])
+    }
+}
