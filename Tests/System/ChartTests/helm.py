@@ -16,7 +16,10 @@ from blackbox.servers import REPOSITORY
 CHART = REPOSITORY / "docker/helm/kiln"
 NAMESPACE = "shop"
 HELM = shutil.which("helm", path=f"{REPOSITORY}/.build-helm/bin:{os.environ['PATH']}")
-needs_helm = pytest.mark.skipif(HELM is None, reason="no Helm: install helm, or micromamba and run `make setup`")
+KUBECTL = shutil.which("kubectl", path=f"{REPOSITORY}/.build-helm/bin:{os.environ['PATH']}")
+needs_helm = pytest.mark.skipif(
+    None in (HELM, KUBECTL), reason="no Helm: install helm and kubectl, or micromamba and run `make setup`"
+)
 
 KINDS = {
     "v1": ["Secret", "ConfigMap", "Service", "Pod"],
@@ -54,6 +57,8 @@ def find(objects, kind, name=None):
 def patched_pod(objects):
     """Returns the pod of an application whose container `web` has received the sidecar's patch."""
     spec = yaml.safe_load(find(objects, "ConfigMap", "kiln-sidecar")["data"]["web"])["spec"]["template"]["spec"]
+    for name in ("initContainers", "volumes"):
+        spec[name] = [one for one in spec[name] if "$patch" not in one]
     spec["securityContext"] = {"runAsUser": 1000, "runAsGroup": 1000}
     spec["containers"][0] |= {
         "image": "web",

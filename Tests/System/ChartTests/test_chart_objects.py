@@ -12,7 +12,7 @@ import pytest
 import yaml
 
 from blackbox.servers import REPOSITORY, kiln_binary
-from helm import CHART, Helm, find, needs_helm, patched_pod
+from helm import CHART, KUBECTL, Helm, find, needs_helm, patched_pod
 
 pytestmark = needs_helm
 
@@ -158,6 +158,33 @@ def test_the_sidecar_may_have_the_platforms_user_and_need_not_wait(helm):
     (sidecar,) = pod["spec"]["initContainers"]
     assert "runAsUser" not in sidecar["securityContext"] and "startupProbe" not in sidecar
     assert sidecar["args"] == ["near", "cache"]
+
+
+@pytest.mark.parametrize("others", [[], [{"name": "setup", "image": "web"}]], ids=["alone", "with another"])
+def test_a_second_patch_leaves_nothing_of_the_first(helm, others):
+    def patched(workload, values):
+        file = helm.folder / "web.json"
+        file.write_text(json.dumps(workload))
+        patch = find(helm.render(values), "ConfigMap", "kiln-sidecar")["data"]["web"]
+        words = [KUBECTL, "patch", "--local", "-f", file, "-o", "json", "-p", patch]
+        return json.loads(subprocess.check_output(words, env={"HOME": str(helm.folder)}, timeout=60))
+
+    spec = {"containers": [{"name": "web", "image": "web"}]} | ({"initContainers": others} if others else {})
+    web = {"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "web"}}
+    web["spec"] = {"template": {"spec": spec}}
+    plain = {"sidecar": {"containers": ["web"], "waitForCluster": False}}
+    full = {name: EVERYTHING[name] for name in ("auth", "tls", "settings", "sidecar")}
+    first, expected = patched(web, full), patched(web, plain)
+    assert "$patch" not in json.dumps([first, expected])
+    assert patched(first, full) == first and patched(first, plain) == expected
+    names = [one["name"] for one in expected["spec"]["template"]["spec"]["initContainers"]]
+    assert names == ["kiln-near", *(one["name"] for one in others)]
+
+
+def test_the_manuals_upgrade_takes_the_new_defaults():
+    """With --reuse-values, Helm renders a chart with the previous one's defaults, which lack every new value."""
+    commands = re.findall(r"helm upgrade [^`\n]+", (REPOSITORY / "docs/operating/kubernetes.md").read_text())
+    assert commands and all("--reset-then-reuse-values" in command for command in commands)
 
 
 def test_another_chart_can_include_the_sidecar(helm, tmp_path):

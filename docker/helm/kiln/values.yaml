@@ -116,8 +116,9 @@ sidecar:
   existingSecret: ""
   # Start the application only when the near node reaches an owner. Otherwise its first requests may fail.
   waitForCluster: true
+  # Writes on other machines wait for this node, so a busy application must not keep it off the CPU. Set no CPU limit.
   resources:
-    requests: {cpu: 50m}
+    requests: {cpu: 250m}
     limits: {memory: 256Mi}
   # Options of `kiln near`. With TLS, the cluster's certificate must include the name in servers, which is
   # NAME-client.NAMESPACE.svc by default.
