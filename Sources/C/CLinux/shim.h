@@ -36,6 +36,12 @@ static inline int kiln_epoll_modify(int epoll, int descriptor, uint32_t events, 
 static inline uint64_t kiln_epoll_data(const struct epoll_event *event) { return event->data.u64; }
 static inline uint32_t kiln_epoll_events(const struct epoll_event *event) { return event->events; }
 
+/// epoll_pwait2 (Linux 5.11) without a signal mask. glibc has it only from 2.35, and RHEL 9 has 2.34.
+static inline int kiln_epoll_wait_precisely(int epoll, struct epoll_event *events, int limit, long nanoseconds) {
+    long time[2] = {nanoseconds / 1000000000, nanoseconds % 1000000000};
+    return (int)syscall(441 /* SYS_epoll_pwait2, on all processors */, epoll, events, limit, time, NULL, 0L);
+}
+
 // glibc declares these two only under _GNU_SOURCE, which would change types that Swift's Glibc module has already
 // imported.
 extern int accept4(int listener, struct sockaddr *address, socklen_t *count, int flags);

@@ -215,6 +215,27 @@ def test_the_unit_allows_every_system_call_of_a_node(prefix: Path, tmp_path: Pat
     assert used <= allowed_calls((prefix / "lib/systemd/system/kiln.service").read_text())
 
 
+def test_the_unit_lets_a_node_find_the_machines_addresses() -> None:
+    """A node asks for them only once clients send many requests, and would then find none."""
+    assert "getifaddrs" in subprocess.check_output(["objdump", "-T", kiln_binary()], text=True)
+    assert re.search(r"(?m)^RestrictAddressFamilies=.*AF_NETLINK", (REPOSITORY / "packaging/kiln.service").read_text())
+
+
+def test_the_executable_needs_no_function_that_glibc_2_34_lacks() -> None:
+    """RHEL 9 and Amazon Linux 2023 have that release. Functions with an older version are bound to it there."""
+
+    def versions(file: Path | str) -> list[tuple[int, str]]:
+        table = subprocess.check_output(["objdump", "-T", file], text=True)
+        return [(int(minor), name) for minor, name in re.findall(r"GLIBC_2\.(\d+)[.\d)]*\s+(\w+)", table)]
+
+    libraries = re.findall(r"/\S+/lib[cm]\.so\.6", subprocess.check_output(["ldd", kiln_binary()], text=True))
+    old = {name for library in libraries for minor, name in versions(library) if minor <= 34}
+    # Newer headers and the Swift runtime choose these by the machine that builds.
+    chosen = re.compile("__isoc23_|arc4random|strlc")
+    used = {name for _, name in versions(kiln_binary())}
+    assert "epoll_wait" in used and not {name for name in used - old if not chosen.match(name)}
+
+
 @pytest.fixture(params=["one setting", "all examples", "member"])
 def near_settings(request: pytest.FixtureRequest, prefix: Path, tmp_path: Path, authority: Authority) -> Iterator[str]:
     """Starts a cluster of one node, and yields the installed near.conf with the settings that reach it."""

@@ -37,8 +37,10 @@ def test_the_package_has_everything_in_debians_places(package: Path, tmp_path: P
     assert "libc6 (>= 2" in control["Depends"]
     # The unit reloads with /bin/kill.
     assert "procps" in control["Depends"].split(", ")
-    assert (tree / "DEBIAN/conffiles").read_text() == "/etc/kiln/kiln.conf\n/etc/kiln/near.conf\n"
+    # dpkg would ask about an edited file in /etc.
+    assert not list(tree.glob("etc/**/*.conf"))
     for path in (
+        "usr/share/kiln/kiln.conf", "usr/share/kiln/near.conf",
         "usr/bin/kiln", "usr/lib/systemd/system/kiln.service", "usr/lib/sysusers.d/kiln.conf",
         "usr/lib/systemd/system/kiln-near.service", "usr/lib/systemd/system/kiln-near.socket",
         "usr/share/bash-completion/completions/kiln", "usr/share/zsh/vendor-completions/_kiln",

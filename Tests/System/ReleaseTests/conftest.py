@@ -26,8 +26,11 @@ def former_package(package: Path, tmp_path_factory: pytest.TempPathFactory) -> P
     subprocess.run(["dpkg-deb", "--raw-extract", package, tree], check=True)
     control = tree / "DEBIAN/control"
     control.write_text(re.sub(r"(?m)^Version: .*", "Version: 0.0.1", control.read_text()))
-    settings = tree / "etc/kiln/kiln.conf"
-    settings.write_text("# Settings of a former release.\n" + settings.read_text().split("\n", 1)[1])
+    # Up to 0.4.0 the settings were conffiles.
+    for name in ("kiln.conf", "near.conf"):
+        text = (tree / "usr/share/kiln" / name).read_text()
+        (tree / "etc/kiln" / name).write_text("# Settings of a former release.\n" + text.split("\n", 1)[1])
+    (tree / "DEBIAN/conffiles").write_text("/etc/kiln/kiln.conf\n/etc/kiln/near.conf\n")
     (tree / "usr/share/doc/kiln/former").touch()
     subprocess.run(["dpkg-deb", "--root-owner-group", "-Znone", "--build", tree, folder], check=True)
     (made,) = folder.glob("kiln_*.deb")

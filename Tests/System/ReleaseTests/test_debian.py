@@ -39,11 +39,9 @@ def test_the_package_comes_changes_and_goes(debian: Debian, package: Path, forme
     settings.write_text(settings.read_text().replace("memory-limit = 64 ", "memory-limit = 65 "))
     debian.run("systemctl enable kiln.service")
     installed = debian.files()
-    # Nobody answers the question about the settings, which both sides have changed.
-    asked = debian.run("! dpkg -i /root/new.deb </dev/null")
-    assert "/etc/kiln/kiln.conf" in asked
-    debian.run("dpkg -i --force-confold /root/new.deb")
-    assert debian.files() == installed - {"usr/share/doc/kiln/former"} | {"etc/kiln/kiln.conf.dpkg-dist"}
+    # Both sides have changed the settings, and nobody is there to answer a question.
+    debian.run("dpkg -i /root/new.deb </dev/null")
+    assert debian.files() == installed - {"usr/share/doc/kiln/former"}
     assert "= 65 " in settings.read_text() and "former" in settings.read_text()
     version = debian.run("dpkg-query --show --showformat='${Version}' kiln")
     assert version != "0.0.1" and debian.run("kiln --version").replace("-", "~") == f"kiln {version}\n"

@@ -41,7 +41,7 @@ await 'mg item s' 'HD s4'
 systemctl start kiln-near
 # The package is upgraded while half a command waits on the open connection.
 printf 'mg it' >&3
-dpkg -i --force-confold /root/new.deb
+dpkg -i /root/new.deb
 ask 'em s' 'HD s4' || [[ $reply == EN$'\r' ]]
 await 'mg item s' 'HD s4'
 [[ $(stat -L -c %i "/proc/$(pid kiln)/exe") == $(stat -L -c %i /usr/bin/kiln) ]]
@@ -78,7 +78,7 @@ echo 'data-dir = /var/lib/kiln/node' >>/etc/kiln/kiln.conf
 echo 'servers = 127.0.0.1' >>/etc/kiln/near.conf
 systemctl start kiln kiln-near
 eventually serves
-dpkg -i --force-confold /root/new.deb
+dpkg -i /root/new.deb
 systemctl is-active kiln-near.socket
 has_access
 eventually serves

@@ -5,8 +5,8 @@ import Glibc
 enum PreciseWait {
     /// False before Linux 5.11, and under a container's system call filter of that age.
     private static let hasSystemCall: Bool = {
-        var (event, time) = (epoll_event(), timespec())
-        return epoll_pwait2(-1, &event, 1, &time, nil) < 0 && errno == EBADF
+        var event = epoll_event()
+        return kiln_epoll_wait_precisely(-1, &event, 1, 0) < 0 && errno == EBADF
     }()
 
     /// Works like `epoll_wait`: returns the number of events, or -1 with `errno` set.
@@ -14,11 +14,13 @@ enum PreciseWait {
         _ epoll: Int32, _ events: UnsafeMutablePointer<epoll_event>, limit: Int32,
         nanoseconds: Int64
     ) -> Int32 {
-        var time = timespec(
-            tv_sec: Int(nanoseconds / 1_000_000_000), tv_nsec: Int(nanoseconds % 1_000_000_000))
-        if hasSystemCall { return epoll_pwait2(epoll, events, limit, &time, nil) }
+        if hasSystemCall {
+            return kiln_epoll_wait_precisely(epoll, events, limit, Int(nanoseconds))
+        }
         let count = epoll_wait(epoll, events, limit, 0)
         guard count == 0, nanoseconds > 0 else { return count }
+        var time = timespec(
+            tv_sec: Int(nanoseconds / 1_000_000_000), tv_nsec: Int(nanoseconds % 1_000_000_000))
         let ready = awaitReadable(epoll, &time)
         return ready > 0 ? epoll_wait(epoll, events, limit, 0) : ready
     }
