@@ -177,7 +177,8 @@ final class ControlThread {
         step(.dated(unixMilliseconds: node.clock.wallMicroseconds / 1_000))
         logRepetitions()
         collectRanges()
-        if let address = ownAddress?.change(cluster.resolver, at: now) {
+        let members = instance.topology?.members ?? []
+        if let address = ownAddress?.change(cluster.resolver, members: members, at: now) {
             step(.resolved(clientIP: address))
         }
         step(.stored(bytes: upkeep.storedBytes))

@@ -1,4 +1,5 @@
 // Resolves this node's advertised name, because auto-discovery clients need both name and IP.
+internal import CLinux
 internal import Glibc
 internal import NodeTransport
 internal import Placement
@@ -8,6 +9,8 @@ internal import Primitives
 struct OwnAddress {
     /// The lookup intervals after a successful and after a failed lookup.
     private static let (knownSeconds, unknownSeconds): (Int64, Int64) = (60, 5)
+    /// The most members to which the route is looked up.
+    private static let memberLimit = 8
 
     private let client: NodeAddress
     /// The numeric listen address; nil for a wildcard.
@@ -26,17 +29,37 @@ struct OwnAddress {
     }
 
     /// Returns the IP address if it has changed since the last call, without blocking.
-    mutating func change(_ resolver: Resolver, at now: Instant) -> String? {
+    ///
+    /// If the name has only loopback addresses, it is the one from which `members` are reached.
+    mutating func change(_ resolver: Resolver, members: [Member], at now: Instant) -> String? {
         guard !NodeAddress.isNumeric(client.host), now >= nextLook,
             let found = resolver.lastAnswer(for: client.host, port: client.port)
         else { return nil }
-        let seconds = found.isEmpty ? Self.unknownSeconds : Self.knownSeconds
-        nextLook = now.advanced(by: .seconds(seconds))
-        let next = Self.choose(
+        var next = Self.choose(
             among: found.map(\.host), present: text, bound: bound, isLocal: isLocal)
+        if next.isEmpty, !found.isEmpty {
+            let others = members.filter { !$0.isNear }.prefix(Self.memberLimit).compactMap {
+                resolver.address(of: $0.client.host, port: $0.client.port)
+            }
+            next = Self.choose(
+                among: others.compactMap(Self.source(towards:)), present: text, bound: bound,
+                isLocal: isLocal)
+        }
+        let seconds = found.isEmpty || next.isEmpty ? Self.unknownSeconds : Self.knownSeconds
+        nextLook = now.advanced(by: .seconds(seconds))
         guard next != text else { return nil }
         text = next
         return next
+    }
+
+    /// Returns the address from which this machine reaches `target`, without sending a packet.
+    private static func source(towards target: SocketAddress) -> String? {
+        let type = Int32(SOCK_DGRAM.rawValue | SOCK_CLOEXEC.rawValue)
+        let descriptor = socket(target.family, type, 0)
+        guard descriptor >= 0 else { return nil }
+        defer { close(descriptor) }
+        guard target.withPointer({ connect(descriptor, $0, $1) }) == 0 else { return nil }
+        return PeerAddress(nearEndOf: descriptor).hostText
     }
 
     /// Chooses the address to advertise among those found; empty if none is usable.

@@ -3,7 +3,7 @@ internal import CLinux
 internal import Glibc
 internal import Synchronization
 
-/// Resolves host names on its own thread, so that gossip and clients never wait for DNS.
+/// Resolves host names on threads of its own, so that gossip and clients never wait for DNS.
 package final class Resolver: Sendable {
     private struct Found {
         /// The addresses, in the order in which to try them.
@@ -16,10 +16,23 @@ package final class Resolver: Sendable {
     private struct State {
         package var found: [String: Found] = [:]
         package var wanted: [String] = []
+        /// The wanted names whose lookups have begun.
+        var running: Set<String> = []
+
+        /// Returns the next name to look up, unless too many lookups are running.
+        mutating func beginLookup() -> String? {
+            guard running.count < Resolver.lookupLimit,
+                let name = wanted.first(where: { [running] in !running.contains($0) })
+            else { return nil }
+            running.insert(name)
+            return name
+        }
     }
 
     /// The maximum number of names cached, twice the maximum number of cluster members.
     private static let limit = 2_048
+    /// The most lookups at once; one that gets no answer blocks its thread for 10 s or more.
+    private static let lookupLimit = 16
     /// The cache lifetimes in seconds: after a successful lookup, and after a failed lookup or
     /// connection.
     private static let (knownSeconds, unknownSeconds): (Int64, Int64) = (5, 1)
@@ -94,26 +107,35 @@ package final class Resolver: Sendable {
     private func run() {
         while true {
             wakeup.wait()
-            while let name = state.withLock({ $0.wanted.first }) {
-                let words = name.split(separator: " ")
-                let addresses = SocketAddress.all(
-                    of: String(words[0]), port: words.count > 1 ? Int(words[1]) ?? 0 : 0)
-                let lifetime = addresses.isEmpty ? Self.unknownSeconds : Self.knownSeconds
-                let now = Self.seconds
-                state.withLock { state in
-                    state.wanted.removeAll { $0 == name }
-                    if state.found.count >= Self.limit { state.found.removeAll() }
-                    // If the lookup failed, keep the previous addresses.
-                    var found = Found(addresses: addresses, due: now + lifetime, since: now)
-                    let last = state.found[name]?.addresses ?? []
-                    if addresses.isEmpty { found.addresses = last }
-                    // If the addresses are unchanged, keep their order, with failed ones last.
-                    if Set(addresses.map(\.text)) == Set(last.map(\.text)) {
-                        found.addresses = last
-                    }
-                    state.found[name] = found
+            while let name = state.withLock({ $0.beginLookup() }) {
+                do throws(NodeError) {
+                    pthread_detach(try NodeThread.start("kiln-lookup") { self.lookUp(name) })
+                } catch {
+                    // At the limit on threads, names are still resolved, one at a time.
+                    lookUp(name)
                 }
             }
         }
+    }
+
+    private func lookUp(_ name: String) {
+        let words = name.split(separator: " ")
+        let addresses = SocketAddress.all(
+            of: String(words[0]), port: words.count > 1 ? Int(words[1]) ?? 0 : 0)
+        let lifetime = addresses.isEmpty ? Self.unknownSeconds : Self.knownSeconds
+        let now = Self.seconds
+        state.withLock { state in
+            state.wanted.removeAll { $0 == name }
+            state.running.remove(name)
+            if state.found.count >= Self.limit { state.found.removeAll() }
+            // If the lookup failed, keep the previous addresses.
+            var found = Found(addresses: addresses, due: now + lifetime, since: now)
+            let last = state.found[name]?.addresses ?? []
+            if addresses.isEmpty { found.addresses = last }
+            // If the addresses are unchanged, keep their order, with failed ones last.
+            if Set(addresses.map(\.text)) == Set(last.map(\.text)) { found.addresses = last }
+            state.found[name] = found
+        }
+        wakeup.ring()
     }
 }
