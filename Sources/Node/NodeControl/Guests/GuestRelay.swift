@@ -1,5 +1,7 @@
 // A guest passes locks, flushes and verbs to a member, which checks them like any client's.
+internal import CLinux
 internal import ControlPlane
+internal import Glibc
 internal import NodeTransport
 internal import Placement
 internal import Primitives
@@ -16,12 +18,23 @@ final class GuestRelay {
     /// The longest times until a request is sent, and then answered beyond its own wait.
     private static let (sendTimeout, answerTimeout) = (Interval.seconds(3), Interval.seconds(15))
     private static let idleTimeout = Interval.seconds(10)
+    /// The idle time after which a connection is checked before use, and the wait for the answer.
+    ///
+    /// A firewall may have forgotten the connection, and a request cannot be sent a second time.
+    private static let checkTime = Interval.seconds(1)
     private static let receiveBytes = 64 << 10
 
     private final class Connection: PeerConnection {
         var request: ControlRequest?
         /// The time at which the request fails, or the idle connection is closed.
         var end = Instant.distantPast
+        /// The time of the last answer; nil if the connection is new.
+        var answeredAt: Instant?
+        /// The time at which the check in flight fails.
+        var checkEnd: Instant?
+
+        var isPending: Bool { state != .open || checkEnd != nil }
+        var isIdle: Bool { !isPending && request == nil }
     }
 
     private let access: GuestAccess
@@ -60,11 +73,22 @@ final class GuestRelay {
     }
 
     /// Cancels a wait for a lock as its client has done, by closing the connection.
+    ///
+    /// A lock that has been granted in the meantime is released.
     func abandon(_ request: ControlRequest, at now: Instant) {
         queue.removeAll { $0.request === request }
         for connection in connections where connection.request === request {
-            close(connection, at: now)
+            handle(connection.descriptor, EPOLLIN.rawValue, at: now)
+            if connection.request != nil, connection.state == .open { close(connection, at: now) }
         }
+        guard case .lock(.held(let token))? = request.take(),
+            case .lock(var lock) = request.question,
+            case .acquire(let opaque, _, _) = lock.action,
+            // With a long opaque, the client may have tried again and got the same token.
+            opaque.count < LockClaim.uniqueOpaqueBytes
+        else { return }
+        lock.action = .release(token: token)
+        add(ControlRequest(.lock(lock), loop: nil), at: now)
     }
 
     /// Sends the requests that wait, and ends those that have timed out.
@@ -80,7 +104,7 @@ final class GuestRelay {
                     || !reached.isEmpty && !reached.contains($0.node) && !lately.contains($0.node)
             }
             let isDoubted = connection.guest?.welcome.map { !serving.contains($0.node) } == true
-            if now >= connection.end || isLost == true {
+            if now >= connection.checkEnd ?? connection.end || isLost == true {
                 close(connection, at: now)
             } else if isDoubted, connection.request == nil,
                 serving.contains(where: reached.contains)
@@ -97,11 +121,14 @@ final class GuestRelay {
             }
             complete(queue.removeFirst().request, .failed(reason))
         }
-        for connection in connections
-        where !queue.isEmpty && connection.state == .open && connection.request == nil {
+        for connection in connections where !queue.isEmpty && connection.isIdle {
+            guard now < (connection.answeredAt ?? now) + Self.checkTime else { continue }
             send(queue.removeFirst().request, over: connection, at: now)
         }
-        while connections.count(where: { $0.state != .open }) < min(queue.count, Self.openingLimit),
+        for connection in connections where !queue.isEmpty && connection.isIdle {
+            check(connection, at: now)
+        }
+        while connections.count(where: \.isPending) < min(queue.count, Self.openingLimit),
             connections.count < Self.connectionLimit, now >= nextOpening
         {
             let dialer = GuestDialer(access, .commands, at: nil)
@@ -127,13 +154,27 @@ final class GuestRelay {
         } catch { return fail(connection, error, at: now) }
         let bytes = UnsafeRawBufferPointer(
             start: connection.input.base, count: connection.input.count)
+        if connection.checkEnd != nil, bytes.count <= Self.receiveBytes {
+            guard bytes.last == UInt8(ascii: "\n") else { return }
+            connection.input.release()
+            (connection.checkEnd, connection.answeredAt) = (nil, now)
+            return
+        }
         guard let request = connection.request, bytes.count <= ControlThread.messageLimit else {
             return close(connection, at: now)
         }
         guard let answer = ControlAnswer(bytes, to: request.question) else { return }
         connection.input.release()
         (connection.request, connection.end) = (nil, now + Self.idleTimeout)
+        connection.answeredAt = now
         complete(request, answer)
+    }
+
+    private func check(_ connection: Connection, at now: Instant) {
+        let line = Array("mn\r\n".utf8)
+        connection.checkEnd = now + Self.checkTime
+        connection.output.append(line.span.bytes)
+        do throws(PeerFailure) { try connection.transmit() } catch { close(connection, at: now) }
     }
 
     private func send(_ request: ControlRequest, over connection: Connection, at now: Instant) {
