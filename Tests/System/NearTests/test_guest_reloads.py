@@ -3,6 +3,7 @@
 import json
 import signal
 
+from blackbox.certificates import Authority
 from blackbox.cluster import Cluster, run_kiln
 from blackbox.guests import PASSWORD, PATIENCE_SECONDS, Guest, SecureCluster, ask, write_secret
 from blackbox.restarting import restart
@@ -50,3 +51,24 @@ def test_its_slow_restart_is_no_crash(tmp_path):
         report = restart(str(guest.path))
         assert report["pause_ms"] >= 2000
         assert not report.get("late") and "as a crash" not in guest.log()
+
+
+def test_it_names_a_space_after_a_refused_password(tmp_path):
+    own = write_secret(tmp_path / "own", PASSWORD + " \n")
+    with SecureCluster(tmp_path, 1, {}) as cluster, cluster.guest("root", "--password-file", own, waits=False) as guest:
+        guest.await_log("its password, which begins or ends with a space")
+
+
+def test_a_rolling_restart_stops_at_the_first_node_that_near_nodes_distrust(tmp_path):
+    with SecureCluster(tmp_path, 2, {}) as cluster, cluster.guest("root") as guest:
+        other = Authority(tmp_path, "other")
+        both = tmp_path / "both.pem"
+        both.write_text(cluster.authority.certificate.read_text() + other.certificate.read_text())
+        words = ["restart", "--all", "--force", "--server", cluster.nodes[0].name, "--ca-file", str(both)]
+        words += ["--user", "root", "--password-file", str(cluster.password)]
+        done = run_kiln(*words, timeout=PATIENCE_SECONDS)
+        assert done.returncode == 0, done.stderr
+        other.sign("server")
+        done = run_kiln(*words, timeout=PATIENCE_SECONDS)
+        assert done.returncode == 1 and "1 near node did not reconnect" in done.stderr and guest.name in done.stderr
+        assert len(done.stdout.splitlines()) == 1

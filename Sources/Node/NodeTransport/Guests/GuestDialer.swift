@@ -149,7 +149,10 @@ package final class GuestDialer {
             throw PeerFailure(mismatch: "it needs a login: give --account and --password-file")
         case (.loggingIn, _) where reply.hasPrefix("CLIENT_ERROR"):
             noteRefusal()
-            throw PeerFailure(mismatch: "it refuses the account or its password")
+            let hasMarks = access.credentials.withLock { $0.hasMarks }
+            let hint =
+                hasMarks ? ", which begins or ends with a space or is in quotation marks" : ""
+            throw PeerFailure(mismatch: "it refuses the account or its password\(hint)")
         case (_, "ERROR"): throw PeerFailure(mismatch: "it is not a Kiln node")
         case _ where reply.hasPrefix("CLIENT_ERROR kiln: unknown verb"):
             throw PeerFailure(mismatch: "it runs an older release: upgrade it, or use --join")

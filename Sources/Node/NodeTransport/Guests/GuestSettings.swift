@@ -41,6 +41,8 @@ struct GuestCredentials: Sendable {
     /// The account's name, a space and its password.
     private(set) var login: [UInt8]?
     private(set) var tls: TLSContext?
+    /// True if the password has spaces or quotation marks around it, which count as part of it.
+    private(set) var hasMarks = false
 
     init(_ settings: GuestSettings) throws(NodeError) {
         if let files = settings.tls {
@@ -55,6 +57,7 @@ struct GuestCredentials: Sendable {
                 throw TextProblem(reason: "the file contains no password")
             }
             login = Array("\(account) ".utf8) + line.bytes
+            hasMarks = TextFile.bare(line.bytes) != line.bytes
         } catch { throw .badPasswordFile(path: path, reason: "\(error)") }
     }
 }

@@ -51,6 +51,7 @@ public struct RollingRestart: Report {
             }
             let address = try ServerTarget(member.client).under(server.security)
             let relay = relays.first(where: Self.answers) ?? address
+            let nearNodes = try MembersAnswer(at: address).nearNodeNames
             let report = try RestartReport.restart(member.name, at: address, through: relay)
             relays += report.addresses(after: server)
             restarted.append((member.name, report))
@@ -62,9 +63,10 @@ public struct RollingRestart: Report {
             let remaining = members[(number + 1)...].filter { $0.client != $0.peer }.compactMap {
                 try? ServerTarget($0.client).under(server.security)
             }
-            let witnesses = [address] + report.addresses(after: address) + remaining
-            guard let witness = witnesses.first(where: Self.answers) else { continue }
+            let own = ([address] + report.addresses(after: address)).first(where: Self.answers)
+            guard let witness = own ?? remaining.first(where: Self.answers) else { continue }
             try Self.awaitReturn(of: member, at: witness)
+            if let own { try Self.awaitNearNodes(nearNodes, of: member, at: own) }
             if isProtected { try BackupSession(at: witness).awaitProtection() }
         }
     }
@@ -110,6 +112,28 @@ public struct RollingRestart: Report {
         }
     }
 
+    /// Waits until the near nodes that were connected to a member before its restart are back.
+    ///
+    /// New certificates or accounts may lock them out, which must not spread to the other members.
+    private static func awaitNearNodes(
+        _ names: Set<String>, of member: MembersAnswer.Member, at server: ServerTarget
+    ) throws(ConsoleError) {
+        let end = RestartReport.seconds + settlingSeconds
+        var missing = names
+        while !missing.isEmpty {
+            missing.subtract(try MembersAnswer(at: server).nearNodeNames)
+            guard let example = missing.min() else { return }
+            guard RestartReport.seconds < end else {
+                throw .restartDidHarm(
+                    node: member.name,
+                    harm: "\(counted(missing.count, "near node")) did not reconnect within"
+                        + " \(settlingSeconds) s, perhaps because of new certificates or accounts:"
+                        + " run `kiln status` on \(printable(example))")
+            }
+            usleep(pollMicroseconds)
+        }
+    }
+
     /// Returns the totals, ignoring `styled`.
     public func table(styled: Bool) -> String {
         "restarted \(restarted.count) of \(counted(restarted.count + skipped.count, "node"))\n"
@@ -132,6 +156,8 @@ extension MembersAnswer {
         var client = try MemcachedClient(administering: server)
         self = try MembersAnswer(json: client.ask(["members"]), from: server)
     }
+
+    fileprivate var nearNodeNames: Set<String> { Set((nearNodes ?? []).map(\.name)) }
 
     /// Returns the answer of a cluster member, or nil if the node is standalone.
     fileprivate static func ofMember(at server: ServerTarget) throws(ConsoleError)

@@ -117,6 +117,7 @@ struct ServeStart {
             ("--usage-prefix", node.usagePrefixes.map(\.bytes)),
         ]
         var warnings = ResourceLimits.current.warnings(for: node)
+        warnings += ExpiredCertificates.warnings(for: node)
         if node.cluster?.ring.backups.prefixes.contains([]) == true {
             warnings.append("--backup \(BackupCommand.costOfAllKeys)")
         }
