@@ -1,5 +1,6 @@
 """Fixtures of all black-box suites: the server under test, the reference, and what a protected server needs."""
 
+import socket
 from collections.abc import Callable, Iterator
 from functools import partial
 from pathlib import Path
@@ -67,6 +68,14 @@ def recommended() -> type[RecommendedCluster]:
     if reason := reason_to_skip():
         pytest.skip(reason)
     return RecommendedCluster
+
+
+@pytest.fixture
+def closed_address() -> Iterator[str]:
+    """An address that refuses connections."""
+    with socket.socket() as unused:
+        unused.bind(("127.0.0.1", 0))
+        yield f"127.0.0.1:{unused.getsockname()[1]}"
 
 
 @pytest.fixture(scope="session")

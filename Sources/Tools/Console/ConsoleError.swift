@@ -81,6 +81,17 @@ public enum ConsoleError: Error, Equatable, Sendable {
         case .drainHalted, .refused, .notKiln, .unexpectedReply, .streamFailed, .cannotWrite: 1
         }
     }
+
+    /// True if the server is down, hangs or is overloaded, so that the command is not at fault.
+    var isFaultOfServer: Bool {
+        switch self {
+        case .explained(let error, _): error.isFaultOfServer
+        case .cannotConnect, .timedOut, .connectionLost: true
+        case .refused(_, let reply):
+            reply == "ERROR Too many open connections" || reply.hasPrefix("SERVER_ERROR")
+        default: false
+        }
+    }
 }
 
 extension ConsoleError: ConnectionError {}
@@ -90,9 +101,6 @@ extension ConsoleError: CustomStringConvertible {
     public var description: String {
         switch self {
         case .explained(_, let text): text
-        case .malformedServer(let text) where text.contains(","):
-            "\(printable(text)) is not a server: give one address, because any node of a cluster"
-                + " serves any key"
         case .malformedServer(let text):
             "\(printable(text)) is not a server: give HOST:PORT, [IPV6]:PORT or the path of a"
                 + " unix socket"

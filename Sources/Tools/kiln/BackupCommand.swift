@@ -72,7 +72,8 @@ struct BackupCommand: ParsableCommand {
 
     func run() throws {
         let patterns = try prefixes.map { $0 == "*" ? $0 : try keyOptions.pattern($0) }
-        try options.show { (client, server) throws(ConsoleError) in
+        try options.show(for: patterns.isEmpty ? .reading : .changing) {
+            (client, server) throws(ConsoleError) in
             var session = BackupSession(at: server)
             if !patterns.isEmpty { try session.change(patterns, removing: remove, &client) }
             return try session.report(waitingSeconds: wait ? timeout : nil, &client)

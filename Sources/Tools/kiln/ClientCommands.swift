@@ -26,8 +26,12 @@ struct StatsCommand: ParsableCommand {
     }
 
     func run() throws {
+        // These words change the counters or settings of the node that gets them.
+        let changes = ["reset", "sizes_enable", "sizes_disable", "on", "off"]
+        let purpose: ServerChoice.Purpose =
+            group.contains(where: changes.contains) ? .oneNode : .reading
         let group = group.joined(separator: " ")
-        try options.show { (client, server) throws(ConsoleError) in
+        try options.show(for: purpose) { (client, server) throws(ConsoleError) in
             ServerReport(try client.statistics(group), of: group, from: server)
         }
     }
@@ -54,7 +58,7 @@ struct GetCommand: ParsableCommand {
     func run() throws {
         let keys = try keys.map(keyOptions.anyKey)
         var isComplete = true
-        try options.show { (client, server) throws(ConsoleError) -> ServerReport? in
+        try options.show(for: .reading) { (client, server) throws(ConsoleError) -> ServerReport? in
             var found: [(key: CommandKey, item: FetchedItem?)] = []
             for key in keys {
                 let item = try client.fetch(key)

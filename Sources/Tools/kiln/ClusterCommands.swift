@@ -6,7 +6,7 @@ import NodeControl
 func showCluster(
     _ kind: ClusterReport.Kind, _ words: [String], _ options: QueryOptions
 ) throws {
-    try options.show { (client, server) throws(ConsoleError) in
+    try options.show(for: kind.purpose) { (client, server) throws(ConsoleError) in
         try ClusterReport(kind, try client.ask(words), server: server)
     }
 }
@@ -26,7 +26,7 @@ struct MembersCommand: ParsableCommand {
     @OptionGroup var options: QueryOptions
 
     func run() throws {
-        try options.show { (client, server) throws(ConsoleError) in
+        try options.show(for: .reading) { (client, server) throws(ConsoleError) in
             var report = try ClusterReport(.members, try client.ask(["members"]), server: server)
             if width.isWide { report.widen() }
             return report
@@ -66,7 +66,7 @@ struct RingCommand: ParsableCommand {
 
         func run() throws {
             let keys = try keys.map(keyOptions.word)
-            try options.show { (client, server) throws(ConsoleError) in
+            try options.show(for: .reading) { (client, server) throws(ConsoleError) in
                 try ClusterReport(.locations, try client.locate(keys), server: server)
             }
         }
@@ -167,7 +167,7 @@ struct LeaveCommand: ParsableCommand {
 
     func run() throws {
         if dryRun { return try showCluster(.stopPlan, ["leave", "plan"], options) }
-        try options.show { (client, server) throws(ConsoleError) in
+        try options.show(for: .oneNode) { (client, server) throws(ConsoleError) in
             try confirmation.confirmStop(of: nil, &client, server)
             return try ClusterReport(.leaving, try client.ask(["leave"]), server: server)
         }

@@ -134,7 +134,7 @@ struct HotKeyListCommand: ParsableCommand {
 
     func run() throws {
         let request = try request()
-        try options.show { (client, server) throws(ConsoleError) in
+        try options.show(for: .reading) { (client, server) throws(ConsoleError) in
             while true {
                 let report = try options.withNames(.hotKeys, request, &client, server)
                 guard watch else { return report }
@@ -176,7 +176,7 @@ struct WhyCommand: ParsableCommand {
 
     func run() throws {
         let request = ["why", try keyOptions.word(key)]
-        try options.show { (client, server) throws(ConsoleError) in
+        try options.show(for: .reading) { (client, server) throws(ConsoleError) in
             try options.withNames(.why, request, &client, server)
         }
     }
@@ -233,7 +233,7 @@ struct TopCommand: ParsableCommand {
     }
 
     func run() throws {
-        try server.reach(client) { address throws(ConsoleError) in
+        try server.reach(client, for: .reading) { address throws(ConsoleError) in
             var session = LiveSession(address)
             session.seconds = delay
             session.keys = count

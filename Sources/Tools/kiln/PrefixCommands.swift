@@ -134,7 +134,7 @@ struct KeysCommand: ParsableCommand {
 
     func run() throws {
         let prefix = try keyOptions.bytes(of: keyOptions.prefix(in: prefix))
-        try options.show { (client, server) throws(ConsoleError) in
+        try options.show(for: .reading) { (client, server) throws(ConsoleError) in
             let list = try KeyList(prefix: prefix, limit: limit, asking: &client, at: server)
             if list.isEmpty, self.prefix.contains(where: "?[".contains) {
                 printError(KeyOptions.wildcardNote)

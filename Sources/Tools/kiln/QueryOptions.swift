@@ -23,23 +23,42 @@ enum OutputFormat: String, ExpressibleByArgument, CaseIterable {
 struct ServerOption: ParsableArguments {
     @Option(
         help: ArgumentHelp(
-            "The server: HOST:PORT, [IPV6]:PORT or the path of a Unix socket. (default:"
-                + " KILN_SERVER, or 127.0.0.1:11211)",
+            "The server: HOST:PORT, [IPV6]:PORT or the path of a Unix socket. Of several nodes,"
+                + " separated by commas, the first that answers is used. (default: KILN_SERVER,"
+                + " or 127.0.0.1:11211)",
             valueName: "host:port"))
     var server: String?
 
     /// Returns the server's address with the client's credentials.
-    func address(_ client: ClientSecurityOptions) throws(ConsoleError) -> ServerTarget {
-        let text = server ?? ClientVariable.server.value ?? "127.0.0.1:11211"
-        return try ServerTarget(text).under(client.withVariables.security)
+    func address(
+        _ client: ClientSecurityOptions, for purpose: ServerChoice.Purpose = .changing
+    ) throws(ConsoleError) -> ServerTarget {
+        guard let text = server ?? ClientVariable.server.value else {
+            return try DefaultServer.address(for: purpose).under(client.withVariables.security)
+        }
+        let choice = try ServerChoice(text)
+        guard purpose != .oneNode || choice.servers.count == 1 else {
+            throw .explained(
+                .malformedServer(text),
+                text: "this command is about one node: choose one of \(printable(text)) with"
+                    + " --server")
+        }
+        let (address, failures) = try choice.firstThatAnswers(under: client.withVariables.security)
+        if !failures.isEmpty {
+            printError(
+                "kiln: note: asking \(printable(address.description)) instead of "
+                    + failures.joined(separator: ", "))
+        }
+        return address
     }
 
     /// Calls `body` with the server's address, and reports its error with the likely cause.
     func reach(
-        _ client: ClientSecurityOptions, _ body: (ServerTarget) throws(ConsoleError) -> Void
+        _ client: ClientSecurityOptions, for purpose: ServerChoice.Purpose = .changing,
+        _ body: (ServerTarget) throws(ConsoleError) -> Void
     ) throws {
         try reporting { () throws(ConsoleError) in
-            let address = try address(client)
+            let address = try address(client, for: purpose)
             do throws(ConsoleError) { try body(address) } catch {
                 throw error.explained(
                     at: address, command: ServeArguments.ofThisProcess.first ?? "")
@@ -59,9 +78,10 @@ struct QueryOptions: ParsableArguments {
 
     /// Connects to the server, calls `ask`, and prints the report that it returns.
     func show<Answer: Report>(
+        for purpose: ServerChoice.Purpose = .changing,
         _ ask: (inout MemcachedClient, ServerTarget) throws(ConsoleError) -> Answer?
     ) throws {
-        try server.reach(client) { address throws(ConsoleError) in
+        try server.reach(client, for: purpose) { address throws(ConsoleError) in
             var client = try MemcachedClient(to: address)
             if let report = try ask(&client, address) { try output.show(report) }
         }

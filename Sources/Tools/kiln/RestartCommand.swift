@@ -31,7 +31,8 @@ struct RestartCommand: ParsableCommand {
                 try Terminal.write(HeirCheck.supportLine + "\n")
             }
         }
-        try options.server.reach(options.client) { server throws(ConsoleError) in
+        try options.server.reach(options.client, for: all ? .changing : .oneNode) {
+            server throws(ConsoleError) in
             guard all else {
                 let report = try RestartReport.restart(at: server, confirm: confirmation.confirm)
                 return try options.output.show(report)

@@ -1,6 +1,5 @@
 import ArgumentParser
 import Console
-import Glibc
 import ToolClient
 
 /// `kiln status`: says how the cache is.
@@ -47,29 +46,21 @@ struct StatusCommand: ParsableCommand {
     }
 
     private func ask() throws(ConsoleError) -> StatusReport {
-        let address = try server.address(client)
+        let address = try server.address(client, for: .reading)
         do throws(ConsoleError) {
             var connection = try MemcachedClient(to: address)
             return try StatusReport(
-                try connection.ask(["status"]), from: address, options: repeated)
-        } catch {
-            let explained = error.explained(at: address, command: "status")
-            guard case .cannotConnect = error, let path = nearSocket else { throw explained }
-            throw .explained(
-                error, text: "\(explained); for this machine's near node, give --server \(path)")
-        }
+                try connection.ask(["status"]), from: address, options: repeated(for: address))
+        } catch { throw error.explained(at: address, command: "status") }
     }
 
-    /// The socket of this machine's near node, if there is one and no server was chosen.
-    private var nearSocket: String? {
-        guard server.server == nil, ClientVariable.server.value == nil else { return nil }
-        return access(NearCommand.defaultPath, F_OK) == 0 ? NearCommand.defaultPath : nil
-    }
-
-    /// The options with which another command reaches the same node.
-    private var repeated: String {
+    /// Returns the options with which another command reaches the same node.
+    private func repeated(for address: ServerTarget) -> String {
+        // Commands that change something do not use a near node's socket by default.
+        let isNearDefault = ClientVariable.server.value == nil && address.location.host == nil
         let values = [
-            ("server", server.server), ("ca-file", client.authorities),
+            ("server", server.server ?? (isNearDefault ? address.description : nil)),
+            ("ca-file", client.authorities),
             ("cert", client.certificate), ("key", client.key), ("user", client.user),
             ("password-file", client.passwordFile),
         ]

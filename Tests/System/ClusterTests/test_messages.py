@@ -42,7 +42,7 @@ def complaint(code: int, *words: str) -> str:
     ("words", "advice"),
     [
         (["flush", "*"], "use --all"),
-        (["get", "a", "--server", "127.0.0.1:1,127.0.0.1:2"], "give one address"),
+        (["leave", "--server", "127.0.0.1:1,127.0.0.1:2"], "about one node"),
         (["health", "--server", "127.0.0.1:1"], "give their address with --http"),
         (["ping"], "did you mean health?"),
         (["stauts"], "did you mean status or stats?"),

@@ -1,7 +1,6 @@
 """`kiln status` reports what the nodes have seen, whichever of them is asked."""
 
 import os
-import socket
 import subprocess
 from collections.abc import Iterator
 from contextlib import suppress
@@ -179,13 +178,6 @@ def test_a_certificate_gets_a_warning_before_it_expires(tmp_path: Path, days: in
         assert result.returncode == code
         assert words in result.stdout
         assert any(f"expires in {left} days" in result.stdout for left in (days - 1, days))
-
-
-@pytest.fixture
-def closed_address() -> Iterator[str]:
-    with socket.socket() as unused:
-        unused.bind(("127.0.0.1", 0))
-        yield f"127.0.0.1:{unused.getsockname()[1]}"
 
 
 def test_a_waiting_node_names_the_cause(closed_address: str) -> None:

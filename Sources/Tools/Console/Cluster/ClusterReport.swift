@@ -10,6 +10,8 @@ public struct ClusterReport: Report {
         /// True if the answer begins with the cluster, its epoch and its leader.
         var hasHead = false
         var filter: EventFilter?
+        /// The kind of the command, for the choice of its server.
+        public var purpose = ServerChoice.Purpose.reading
 
         /// `kiln members`.
         public static let members = Kind(answer: MembersAnswer.self, hasHead: true)
@@ -38,13 +40,13 @@ public struct ClusterReport: Report {
         /// `kiln usage`.
         public static let usage = Kind(answer: UsageAnswer.self)
         /// `kiln flush`.
-        public static let flush = Kind(answer: FlushAnswer.self)
+        public static let flush = Kind(answer: FlushAnswer.self, purpose: .changing)
         /// `kiln leave`.
-        public static let leaving = Kind(answer: LeavingAnswer.self)
+        public static let leaving = Kind(answer: LeavingAnswer.self, purpose: .oneNode)
         /// `kiln leave --dry-run`.
-        public static let stopPlan = Kind(answer: StopPlanAnswer.self)
+        public static let stopPlan = Kind(answer: StopPlanAnswer.self, purpose: .oneNode)
         /// Any command that changes the cluster's state and replies with the resulting epoch.
-        public static let change = Kind(answer: ChangeAnswer.self)
+        public static let change = Kind(answer: ChangeAnswer.self, purpose: .changing)
         /// `kiln hotkeys`.
         public static let hotKeys = Kind(answer: HotKeysAnswer.self)
         /// `kiln why`.

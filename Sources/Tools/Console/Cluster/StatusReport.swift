@@ -50,15 +50,9 @@ public struct StatusReport: Report {
 
     /// Returns a monitoring plugin's output and exit code for a node that gave no verdict.
     ///
-    /// A node that does not answer is critical. Any other failure leaves its state unknown.
+    /// A node that is down or overloaded is critical. Any other failure leaves its state unknown.
     public static func pluginResult(of error: ConsoleError) -> (output: String, code: Int32) {
-        var cause = error
-        while case .explained(let inner, _) = cause { cause = inner }
-        let (word, code): (String, Int32) =
-            switch cause {
-            case .cannotConnect, .timedOut, .connectionLost: ("CRITICAL", 2)
-            default: ("UNKNOWN", 3)
-            }
+        let (word, code): (String, Int32) = error.isFaultOfServer ? ("CRITICAL", 2) : ("UNKNOWN", 3)
         return (pluginText("KILN \(word) - \(error)") + "\n", code)
     }
 
