@@ -43,6 +43,11 @@ package struct Roster: Sendable {
                 unadmitted.append(name)
             case .dead where isNear:
                 if known.since.duration(to: now) < Self.nearMemory { deadNear.append(name) }
+            // A node whose stop has ended the majority does not leave gossip.
+            case .dead
+            where instance.state.operatorOverrides.drains.contains(
+                .init(known.id, bootID: known.bootID, isStop: true)):
+                absent.append((name, .stopped))
             case .dead: absent.append((name, .dead))
             case .suspect where !isNear: absent.append((name, .suspect))
             default: break
