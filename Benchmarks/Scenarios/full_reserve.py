@@ -10,9 +10,8 @@ import statistics
 import sys
 from pathlib import Path
 
-ROOT = Path(__file__).resolve().parents[2]
-sys.path[:0] = [str(ROOT / "Benchmarks"), str(ROOT / "Tests/Support")]
-
+sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
+sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "Tests/Support"))
 from blackbox.cluster import Cluster, Node
 from common.report import cluster_arguments, in_turn, progress, table
 from common.targets import at_most, conclude, holds
@@ -53,7 +52,8 @@ def measure(binary: str, page_bytes: int) -> tuple[float, int]:
                 assert client.ask_line(b"stats reset\r\n") == b"RESET"
         store(cluster.nodes[0], [(b"page:%d" % number, page_bytes) for number in range(TURNOVERS * pages)])
         longest = max(int(node.statistics()["kiln_longest_turn_us"]) for node in cluster.nodes)
-        return longest / 1000, sum(int(node.statistics("cluster").get("cluster_backup_evictions", 0)) for node in cluster.nodes)
+        evictions = [int(node.statistics("cluster").get("cluster_backup_evictions", 0)) for node in cluster.nodes]
+        return longest / 1000, sum(evictions)
 
 
 def main() -> None:
@@ -75,7 +75,7 @@ def main() -> None:
         results[f"{page_bytes:,} bytes"] = {name: statistics.median(found) for name, found in turns.items()}
     rows = [[size, f"{turn['former']:.2f}", f"{turn['ours']:.2f}"] for size, turn in results.items()]
     table(["longest turn in ms", "former", "ours"], rows)
-    verdicts = [at_most(f"{size}: longest turn, by the former build's", turn["ours"] / turn["former"], 2) for size, turn in results.items()]
+    verdicts = [at_most(f"{size}: ours by former", turn["ours"] / turn["former"], 2) for size, turn in results.items()]
     conclude("full_reserve", options, results, [*verdicts, holds("no session is evicted", evictions == 0)])
 
 

@@ -58,7 +58,7 @@ def reserves(node):
 
 
 @pytest.mark.parametrize("has_flash", [False, True])
-def test_sessions_survive_other_keys_and_a_lost_machine_until_they_outgrow_their_reserve(recommended, tmp_path, has_flash):
+def test_sessions_survive_other_keys_and_a_lost_machine_within_their_reserve(recommended, tmp_path, has_flash):
     flags = ["--flash", f"{tmp_path}/{{node}}:{4 * MEMORY_MIB}m"] if has_flash else []
     options = {"backups": ["session:*"], "init": ["--trusted-network"], "threads": 1, "memory": MEMORY_MIB}
     with recommended(3, *flags, **options) as cluster:
