@@ -5,7 +5,7 @@ internal import NodeTransport
 internal import Synchronization
 internal import TextFiles
 
-/// The current accounts and a cache of verified logins.
+/// The current accounts and a cache of checked logins.
 final class Accounts: Sendable {
     /// The result of the fast login check.
     enum Verdict {
@@ -16,13 +16,17 @@ final class Accounts: Sendable {
     }
 
     private static let fileLimitBytes = 256 << 10
-    /// The maximum number of cached logins; beyond it, passwords must be hashed again.
+    /// The maximum number of cached logins of each outcome; beyond it, they are hashed again.
     private static let rememberedLimit = 4_096
 
     private struct State {
         var list: AccountList
         /// A cache of logins that passed the scrypt check, keyed by an HMAC of name and password.
         var remembered: [[UInt8]: Account] = [:]
+        /// The logins that have failed that check against this list, with the same keys.
+        var refused: Set<[UInt8]> = []
+        /// The number of reloads.
+        var version = 0
     }
 
     private let path: String
@@ -62,6 +66,8 @@ final class Accounts: Sendable {
             // Keep the cached logins whose passwords have not changed.
             state.remembered = state.remembered.compactMapValues { list.successor(of: $0) }
             state.list = list
+            state.refused = []
+            state.version += 1
         }
         generation.wrappingAdd(1, ordering: .releasing)
     }
@@ -74,20 +80,27 @@ final class Accounts: Sendable {
     /// Runs the fast login check, which takes microseconds whatever the result.
     func checkQuickly(_ name: [UInt8], _ password: [UInt8]) -> Verdict {
         let code = code(name, password)
-        let (list, known) = state.withLock { ($0.list, $0.remembered[code]) }
+        let (list, known, isRefused) = state.withLock {
+            ($0.list, $0.remembered[code], $0.refused.contains(code))
+        }
         if let known { return .admitted(known) }
         if let account = list.quickMatch(name, password) { return .admitted(account) }
-        return list.hasHashes ? .slow : .refused
+        return list.hasHashes && !isRefused ? .slow : .refused
     }
 
     /// Runs the slow login check, which hashes the password in about 50 ms.
     func check(_ name: [UInt8], _ password: [UInt8]) -> Account? {
-        let list = state.withLock { $0.list }
-        guard let account = list.slowMatch(name, password) else { return nil }
+        let (list, version) = state.withLock { ($0.list, $0.version) }
+        let account = list.slowMatch(name, password)
         let code = code(name, password)
         state.withLock { state in
             // Do not cache the result if the accounts were reloaded in the meantime.
-            guard state.list.accounts.contains(where: { $0 === account }) else { return }
+            guard state.version == version else { return }
+            guard let account else {
+                if state.refused.count >= Self.rememberedLimit { state.refused = [] }
+                state.refused.insert(code)
+                return
+            }
             if state.remembered.count >= Self.rememberedLimit { state.remembered = [:] }
             state.remembered[code] = account
         }

@@ -190,13 +190,12 @@ final class AuthWorker: Sendable {
             return shared.reloadSecrets().map { .failed($0) } ?? .reloaded
         case .login(let name, let password):
             // An identical login may have been cached in the meantime.
-            var account: Account?
-            if case .admitted(let known)? = shared.accounts?.checkQuickly(name, password) {
-                account = known
-            } else {
-                account = shared.accounts?.check(name, password)
+            switch shared.accounts?.checkQuickly(name, password) {
+            case .admitted(let known): return .admitted(known)
+            case .refused, nil: return .notAdmitted
+            case .slow:
+                return shared.accounts?.check(name, password).map { .admitted($0) } ?? .notAdmitted
             }
-            return account.map { .admitted($0) } ?? .notAdmitted
         }
     }
 }
