@@ -398,6 +398,8 @@ public enum CacheNodeMain {
 
     /// The most clients of a near node without `-c`, so that a leak of connections has an end.
     private static let nearConnectionLimit = 65_536
+    /// The same for an owner: four connections for each of the most guests that can hold copies.
+    private static let ownerConnectionLimit = 16_384
 
     /// Returns the number of file descriptors that clients may not use, so that peers and the admin
     /// pages can always connect.
@@ -431,7 +433,8 @@ public enum CacheNodeMain {
             return min(configuration.connectionLimit, free)
         }
         // A quarter remains for the links of a large cluster, and for locks.
-        return min(free, nearConnectionLimit, max(configuration.connectionLimit, free / 4 * 3))
+        let most = configuration.isNear ? nearConnectionLimit : ownerConnectionLimit
+        return min(free, most, max(configuration.connectionLimit, free / 4 * 3))
     }
 
     /// Warns if the limit on open files allows fewer clients than `-c`.

@@ -201,8 +201,8 @@ public struct NodeConfiguration: Equatable, Sendable {
     var isNear: Bool { cluster?.weight == 0 && unixSocketPath != nil }
     /// True for a near node without `-I`, which takes the values that their owners take.
     var followsItemSizeLimit: Bool { isNear && givenItemSizeLimitBytes == nil }
-    /// True for a near node without `-c`, which takes the clients that it has descriptors for.
-    var followsDescriptorLimit: Bool { isNear && givenConnectionLimit == nil }
+    /// True for a cluster's node without `-c`, which takes the clients that it has descriptors for.
+    var followsDescriptorLimit: Bool { cluster != nil && givenConnectionLimit == nil }
     /// True if every user of this machine may administer.
     ///
     /// By default that is not so on a node of weight 0, which runs next to applications.

@@ -53,7 +53,9 @@ extension ConsoleError {
             return "\(port) is the default peer port, which only nodes use; give the client port,"
                 + " \(ServerTarget.defaultPort) by default"
         }
-        guard address.security.tls == nil else { return nil }
+        guard address.security.tls == nil else {
+            return "the node may be at its connection limit, or use no TLS there; check its log"
+        }
         return "give --tls or --ca-file if the node requires TLS, and its client port if this is"
             + " its peer port; otherwise check the node's log"
     }

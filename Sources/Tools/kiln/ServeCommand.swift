@@ -185,7 +185,8 @@ struct LimitOptions: ParsableArguments {
         name: [.customShort("c"), .customLong("conn-limit")],
         help: """
             Maximum number of client connections. Without this option, a near node takes up to \
-            65536, as the limit on open files allows. (default: 1024)
+            65536 and another node of a cluster up to 16384, as the limit on open files allows. \
+            (default: 1024)
             """)
     var connections: Int?
 

@@ -160,6 +160,8 @@ struct Acceptor {
         }
         Glibc.close(descriptor)
         counters.add(.rejectedConnections, 1)
+        guard shared.clientCount.total >= shared.connectionLimit else { return }
+        shared.warnings.warnOfConnectionLimit(shared.connectionLimit, at: shared.clock.now)
     }
 
     // MARK: Pauses

@@ -14,6 +14,7 @@ final class ClientWarnings: Sendable {
     private let failedLogins = WarningLimiter()
     private let refusedCommands = WarningLimiter()
     private let failedTunnels = WarningLimiter()
+    private let refusedConnections = WarningLimiter()
     /// The peer rejections already logged, so that retries are not logged again.
     private let refusals = Mutex<[String]>([])
 
@@ -51,6 +52,13 @@ final class ClientWarnings: Sendable {
         guard let others = failedLogins.record(at: now) else { return }
         let more = others == 0 ? "" : " (\(others) more since the last such warning)"
         logger.warning("refused a login from \(peer.placeText): \(reason)\(more)")
+    }
+
+    /// Logs that a connection was refused because the node is full, at most once a minute.
+    func warnOfConnectionLimit(_ limit: Int, at now: Instant) {
+        guard let others = refusedConnections.record(at: now) else { return }
+        let more = others == 0 ? "" : " (\(others) more since the last such warning)"
+        logger.warning("refused a connection, because all \(limit) are in use: raise -c\(more)")
     }
 
     /// Logs a refused administrative command, at most once a minute.
