@@ -15,8 +15,10 @@ struct LoopEncryption {
     var guestAccount: Account?
     /// Connections with input left in their TLS session, which epoll will not report.
     var waiting: [ConnectionPointer] = []
-    /// The number of TLS handshake steps run in this event loop iteration.
-    var handshakes = 0
+    /// The TLS handshakes that this event loop iteration has begun, and those it has continued.
+    ///
+    /// Each has its own limit, so that new clients cannot keep the others from finishing.
+    var handshakes = (begun: 0, continued: 0)
     /// The version of the account list that this loop's clients were last checked against.
     var accountGeneration = 0
 
@@ -24,6 +26,12 @@ struct LoopEncryption {
         workspace =
             shared.tls == nil && shared.cluster?.tls == nil
                 && shared.cluster?.guest?.settings.tls == nil ? nil : TLSWorkspace()
+    }
+
+    /// Counts a step of a handshake, and returns false if it must wait for a later iteration.
+    fileprivate mutating func admitStep(isFirst: Bool) -> Bool {
+        if isFirst { handshakes.begun += 1 } else { handshakes.continued += 1 }
+        return (isFirst ? handshakes.begun : handshakes.continued) <= PeerHandshake.limitPerTurn
     }
 }
 
@@ -86,12 +94,15 @@ extension LoopClients {
         guard let stream = connection.pointee.tls else { return 0 }
         let wasReady = stream.isReady
         if !wasReady {
-            guard encryption.handshakes < PeerHandshake.limitPerTurn else {
+            // The first step is the costly one, and is wasted on a client that has given up.
+            if !stream.hasReceived, SocketProbe.hasHungUp(connection.pointee.descriptor) {
+                return 0
+            }
+            guard encryption.admitStep(isFirst: !stream.hasReceived) else {
                 // The socket stays readable, so a later iteration retries.
                 errno = EAGAIN
                 return -1
             }
-            encryption.handshakes += 1
         }
         let count = stream.receive(
             connection.pointee.descriptor,
@@ -138,7 +149,7 @@ extension LoopClients {
 
     /// Removes and returns the connections with buffered TLS input; called once per iteration.
     mutating func takeUnread() -> [ConnectionPointer] {
-        encryption.handshakes = 0
+        encryption.handshakes = (0, 0)
         guard !encryption.waiting.isEmpty else { return [] }
         defer { encryption.waiting.removeAll(keepingCapacity: true) }
         return encryption.waiting
