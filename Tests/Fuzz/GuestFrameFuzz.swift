@@ -7,7 +7,7 @@ import Routing
 /// Called by libFuzzer; the first byte chooses the guest's rights.
 func fuzzGuestFrames(_ start: UnsafePointer<UInt8>, _ count: Int) -> CInt {
     guard count > 0 else { return 0 }
-    var pass = GuestPass(name: NodeID(1), isLeaseLink: start[0] & 1 != 0)
+    var pass = GuestPass(isLeaseLink: start[0] & 1 != 0)
     pass.mayRead = start[0] & 2 != 0
     pass.mayCopy = start[0] & 4 != 0
     pass.prefix = start[0] & 8 != 0 ? Array("a:".utf8) : []
@@ -67,7 +67,7 @@ private struct GuestOwner {
         switch body {
         case .renewal(let renewal):
             precondition(pass.isLeaseLink)
-            let link = LeaseLink(loop: 0, connection: 1, name: pass.name)
+            let link = LeaseLink(loop: 0, connection: 1)
             _ = sessions.answer(
                 renewal, of: Self.guest, at: now, serveUntil: now + .seconds(1), over: link)
         case .acknowledged(let copy):
@@ -84,7 +84,8 @@ private struct GuestOwner {
         case .heat(let heat):
             precondition(heat.arcs.isEmpty && heat.keys.allSatisfy { mayCopy($0.key) })
         case .account(let account):
-            precondition(account.keys.isEmpty && account.text.isEmpty && account.load.concerns == 0)
+            precondition(
+                account.keys.isEmpty && account.text.isEmpty && account.load.guests.isEmpty)
             precondition((0...1e12).contains(account.load.operations))
         default: preconditionFailure("an owner accepts \(body) from a guest")
         }

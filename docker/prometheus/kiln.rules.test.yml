@@ -229,6 +229,15 @@ tests:
         eval_time: 6m
         exp_samples:
           - {labels: 'ALERTS{alertname="KilnServingImpaired",alertstate="firing",job="kiln",severity="warning"}', value: 1}
+  - name: KilnNearNodesImpaired
+    interval: 1m
+    input_series:
+      - {series: 'kiln_status_level{job="kiln",instance="n1",topic="near-nodes"}', values: '1x20'}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 6m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="KilnNearNodesImpaired",alertstate="firing",job="kiln",severity="warning"}', value: 1}
   - name: KilnResilienceImpaired
     interval: 1m
     input_series:

@@ -110,6 +110,13 @@ groups:
         annotations:
           summary: "{{ $labels.job }} fails requests, or lacks a node or a link"
           runbook: "Run `kiln status` on any node. It names the nodes, the cause and what to do."
+      - alert: KilnNearNodesImpaired
+        expr: max by (namespace, job) (kiln_status_level{topic="near-nodes"}) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "A near node of {{ $labels.job }} is refused, fails requests, or needs attention"
+          runbook: "Run `kiln status` on any cache node. It names the machines, the cause and what to do."
       - alert: KilnResilienceImpaired
         expr: max by (namespace, job) (kiln_status_level{topic="resilience"}) > 0
         for: 15m

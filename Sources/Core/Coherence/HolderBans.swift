@@ -1,9 +1,9 @@
 // The holders that get no copies for a while, because writes have had to wait for them.
 import Primitives
 
-/// An owner's bans, by a member's ID or by a guest's account and name.
+/// An owner's bans, by node ID; a guest has a new one in each process.
 struct HolderBans: Sendable {
-    /// The most names on record; no further ones are banned.
+    /// The most holders on record; no further ones are banned.
     static let limit = 8_192
     /// A node that acknowledges an invalidation late gets no copies for the shortest ban divided by
     /// this number.
@@ -41,23 +41,23 @@ struct HolderBans: Sendable {
 
     init(_ durations: ClosedRange<Int64>) { self.durations = durations }
 
-    func contains(_ name: NodeID, at now: Instant) -> Bool {
-        !records.isEmpty && records[name]?.getsNoCopies(at: now) == true
+    func contains(_ id: NodeID, at now: Instant) -> Bool {
+        !records.isEmpty && records[id]?.getsNoCopies(at: now) == true
     }
 
-    /// Returns the names that get no copies, sorted.
+    /// Returns the holders that get no copies, sorted.
     func all(at now: Instant) -> [NodeID] {
         records.filter { $0.value.getsNoCopies(at: now) }.keys.sorted()
     }
 
-    mutating func pause(_ name: NodeID, at now: Instant) {
+    mutating func pause(_ id: NodeID, at now: Instant) {
         let end = now + Interval(nanoseconds: durations.lowerBound / Self.latePart)
-        change(name) { $0.pausedUntil = end }
+        change(id) { $0.pausedUntil = end }
     }
 
     /// Bans a holder, for twice as long as the last time.
-    mutating func ban(_ name: NodeID, at now: Instant) {
-        change(name) { [durations] record in
+    mutating func ban(_ id: NodeID, at now: Instant) {
+        change(id) { [durations] record in
             if record.isForgiven(at: now, durations) { record.nextBan = durations.lowerBound }
             record.bannedUntil = now + Interval(nanoseconds: record.nextBan)
             record.nextBan = min(durations.upperBound, record.nextBan * 2)
@@ -65,12 +65,12 @@ struct HolderBans: Sendable {
     }
 
     /// Records a guest's acknowledgement; those that one stall has delayed count as one.
-    mutating func noteAcknowledgement(of name: NodeID, sentAt sent: Instant, at now: Instant) {
-        guard now - sent > Self.slowAcknowledgement, !contains(name, at: now) else { return }
-        if let last = records[name]?.slowAt, now - last < Self.slowWindow {
-            if sent >= last { ban(name, at: now) }
+    mutating func noteAcknowledgement(of id: NodeID, sentAt sent: Instant, at now: Instant) {
+        guard now - sent > Self.slowAcknowledgement, !contains(id, at: now) else { return }
+        if let last = records[id]?.slowAt, now - last < Self.slowWindow {
+            if sent >= last { ban(id, at: now) }
         } else {
-            change(name) { $0.slowAt = now }
+            change(id) { $0.slowAt = now }
         }
     }
 
@@ -83,8 +83,8 @@ struct HolderBans: Sendable {
         }
     }
 
-    private mutating func change(_ name: NodeID, _ body: (inout Record) -> Void) {
-        guard records.count < Self.limit || records[name] != nil else { return }
-        body(&records[name, default: Record(nextBan: durations.lowerBound)])
+    private mutating func change(_ id: NodeID, _ body: (inout Record) -> Void) {
+        guard records.count < Self.limit || records[id] != nil else { return }
+        body(&records[id, default: Record(nextBan: durations.lowerBound)])
     }
 }

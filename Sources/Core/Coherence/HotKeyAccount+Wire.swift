@@ -71,6 +71,7 @@ extension CoherenceMessage.Load: ProtobufMessage {
         try fields.part(33, &health)
         try fields.part(80, &near)
         try fields.parts(81, &writeWaits, limit: WriteWaits.limit)
+        try fields.parts(82, &guests, limit: GuestNote.limit)
     }
 }
 

@@ -80,6 +80,8 @@ extension CoherenceMessage {
         public var concerns: UInt64 = 0
         /// The node's recent failures; nil from Kiln 0.3.0.
         public var health: NodeHealth?
+        /// The node's guests that have a problem.
+        public var guests: [GuestNote] = []
 
         /// Creates a load report with no traffic.
         public init() {}

@@ -93,6 +93,9 @@ public struct InvalidationRounds: Sendable {
         /// The number of near copies that the round ends, and the reads that they have answered.
         var nearCopies = 0
         var nearReads = 0
+        /// The number of acknowledgements so far, and the time of the last one in the faster half.
+        var answers = 0
+        var fasterHalfAt: Instant?
 
         func isOver(at now: Instant) -> Bool {
             guard waiting.isEmpty else { return false }
@@ -363,7 +366,7 @@ public struct InvalidationRounds: Sendable {
         _ copy: CoherenceMessage.Invalidation, by holder: NodeID, _ sessions: inout ReadSessions,
         at now: Instant
     ) -> Bool {
-        guard let key = keys[copy.hash.value], let round = key.round, round.id == copy.id,
+        guard let key = keys[copy.hash.value], var round = key.round, round.id == copy.id,
             round.waiting.contains(Holder(id: holder, session: copy.session))
         else { return false }
         if round.suspendedUntil != nil {
@@ -372,7 +375,14 @@ public struct InvalidationRounds: Sendable {
         if !key.queue.isEmpty {
             sessions.noteWait(now.nanoseconds - round.began.nanoseconds, for: holder)
         }
-        keys[copy.hash.value]?.round?.nearReads += min(copy.reads, Int(UInt16.max))
+        if round.answers < (round.answers + round.waiting.count) / 2 { round.fasterHalfAt = now }
+        let isOverdue = round.suspendedUntil != nil && !key.queue.isEmpty
+        sessions.noteAcknowledgement(
+            by: holder, sentAt: round.began,
+            overdueSince: isOverdue ? round.fasterHalfAt ?? round.began : nil, at: now)
+        round.answers += 1
+        round.nearReads += min(copy.reads, Int(UInt16.max))
+        keys[copy.hash.value]?.round = round
         return acknowledge(copy.hash, id: copy.id, by: holder, session: copy.session)
     }
 

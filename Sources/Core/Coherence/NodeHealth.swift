@@ -22,6 +22,8 @@ public struct NodeHealth: Equatable, Sendable {
     public var reserveBytes: Int?
     /// The backed-up items that the node's process has evicted.
     public var backupEvictions = 0
+    /// True in a guest's last report before it stops or restarts.
+    public var isStopping = false
 
     /// Creates a report without any problem.
     public init() {}
@@ -64,5 +66,6 @@ extension NodeHealth: ProtobufMessage {
         try fields.count(20, &backupBytes)
         try fields.count(21, &reserveBytes)
         try fields.count(22, &backupEvictions)
+        try fields.bool(30, &isStopping)
     }
 }

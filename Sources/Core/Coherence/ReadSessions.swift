@@ -75,9 +75,7 @@ public struct ReadSessions: Sendable {
         var link: LeaseLink?
         /// The holder's sessions, of which only the last is current.
         var sessions: [Session] = []
-
-        /// The name by which the holder is banned.
-        var name: NodeID { link?.name ?? id }
+        var delays = HolderDelays()
     }
 
     private var holders: [Holder] = []
@@ -160,9 +158,7 @@ public struct ReadSessions: Sendable {
         holders[place].link = link
         if needsSession(place, at: now) {
             guard holders[place].sessions.count < Self.sessionLimit else { return nil }
-            for index in holders[place].sessions.indices {
-                holders[place].sessions[index].isClosed = true
-            }
+            closeSessions(of: place)
             holders[place].sessions.append(
                 Session(number: nextNumber, end: now, isNear: isNear, link: link))
             nextNumber &+= 1
@@ -204,6 +200,10 @@ public struct ReadSessions: Sendable {
 
     private mutating func replaceBootID(_ place: Int, _ bootID: UInt64) {
         holders[place].bootID = bootID
+        closeSessions(of: place)
+    }
+
+    private mutating func closeSessions(of place: Int) {
         for index in holders[place].sessions.indices {
             holders[place].sessions[index].isClosed = true
         }
@@ -217,7 +217,7 @@ public struct ReadSessions: Sendable {
     /// Returns true if the holder may receive new copies in `session`.
     public func mayKeep(_ id: NodeID, session: UInt64, at now: Instant) -> Bool {
         let now = max(now, latest)
-        guard let place = places[id], !bans.contains(holders[place].name, at: now),
+        guard let place = places[id], !bans.contains(id, at: now),
             let current = holders[place].sessions.last
         else { return false }
         return current.number == session && !current.isClosed && now < current.end
@@ -283,8 +283,28 @@ public struct ReadSessions: Sendable {
             let position = holders[place].sessions[index].overdue.firstIndex(of: began)
         else { return }
         holders[place].sessions[index].overdue.remove(at: position)
-        guard let link = holders[place].link else { return }
-        bans.noteAcknowledgement(of: link.name, sentAt: began, at: now)
+        guard holders[place].link != nil else { return }
+        bans.noteAcknowledgement(of: id, sentAt: began, at: now)
+    }
+
+    /// Records the time that a guest took to acknowledge, and bans it if it keeps delaying writes.
+    ///
+    /// `overdueSince` is nil unless a write has waited for this acknowledgement beyond its timeout.
+    mutating func noteAcknowledgement(
+        by id: NodeID, sentAt sent: Instant, overdueSince: Instant?, at now: Instant
+    ) {
+        guard let place = places[id], holders[place].link != nil else { return }
+        holders[place].delays.recordRoundTrip(sentAt: sent, at: now)
+        guard let overdueSince else { return }
+        if !bans.contains(id, at: now) {
+            guard
+                holders[place].delays.recordWait(
+                    sentAt: sent, othersAnswered: overdueSince, at: now)
+            else { return }
+            bans.ban(id, at: now)
+        }
+        // Otherwise each copy that it already has would delay one more write.
+        closeSessions(of: place)
     }
 
     /// Records that a write has waited for a holder.
@@ -366,7 +386,7 @@ public struct ReadSessions: Sendable {
     private mutating func removeEnded(of place: Int, at now: Instant) {
         while let index = holders[place].sessions.firstIndex(where: { $0.end <= now }) {
             let ended = holders[place].sessions.remove(at: index)
-            if ended.isOwing { bans.ban(holders[place].name, at: ended.end) }
+            if ended.isOwing { bans.ban(holders[place].id, at: ended.end) }
         }
     }
 }

@@ -42,6 +42,14 @@ class StatusJudge:
             return None
         return [text_of(one) for one in checks if one["level"] != "ok" and one["topic"] not in self.ignored_topics]
 
+    def reaches_an_owner(self, number: int) -> bool:
+        """Returns true if an owner has just answered a guest's renewal."""
+        try:
+            with self.world.nodes[number].connect(timeout=2) as connection:
+                return int(connection.statistics("cluster")["cluster_serve_lease_ms"]) > 0
+        except (OSError, ServerClosed):
+            return False
+
     def failing_nodes(self) -> list[int]:
         now = time.monotonic()
         counts = Counter(
@@ -56,11 +64,13 @@ class StatusJudge:
         ]
 
     def _watch(self, done: Event) -> None:
+        cut_off_at = dict.fromkeys(self.world.guests, 0.0)
         while not done.wait(1):
+            cut_off_at |= {number: time.monotonic() for number in cut_off_at if not self.reaches_an_owner(number)}
             began = time.monotonic()
             failing = self.failing_nodes()
-            # A guest that is dead or cut off is a client that has gone, so only that guest must warn.
-            concerns_all = any(number not in self.world.guests for number in failing)
+            # A guest that is dead or cut off from all owners cannot report, so only that guest must warn.
+            concerns_all = any(cut_off_at.get(number, 0.0) < began - PERIOD_SECONDS for number in failing)
             for number in range(len(self.world.nodes)) if concerns_all else failing:
                 warnings = self.warnings(number)
                 # OK can be right after a fault, and at the start of the next one.

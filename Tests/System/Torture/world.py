@@ -59,7 +59,6 @@ class World(RecommendedCluster):
         self.near = range(count - near, count)
         #: The near nodes that connect like clients, and the number of their processes so far.
         self.guests = range(0) if near_members else self.near
-        self._guest_starts = 0
         #: True if the memory files are in a directory, where a process that does not use one leaves it alone.
         self.has_memory_files = has_memory_files
         self.saves = saves
@@ -105,9 +104,7 @@ class World(RecommendedCluster):
     def _start_near_node(self, number: int) -> Node:
         machine, flags = self.machines[f"n{number}"], ["-t", str(self.threads), "--near-memory", "8"]
         if number in self.guests:
-            # Owners ban a guest by its name, so with one name it would get no copies for most of a run.
-            self._guest_starts += 1
-            flags += ["--node-name", f"n{number}-{self._guest_starts}"]
+            flags += ["--node-name", f"n{number}"]
         else:
             owners = ",".join(node.peer for node in self.nodes[: self.near.start])
             key = self.machines["n0"].settings.with_name("cluster.key")

@@ -44,7 +44,11 @@ import Testing
         (health.certificateExpiry, health.flashBytes, health.flashLimitBytes) = (9, 10, 11)
         health.flashProblem = "is slow"
         (health.backupBytes, health.reserveBytes, health.backupEvictions) = (12, 13, 14)
+        health.isStopping = true
         account.load.health = health
+        var note = GuestNote(.troubled, id: NodeID(3), machine: .init(name: "web", address: "::1"))
+        (note.concerns, note.health) = (2, NodeHealth())
+        account.load.guests = [note]
         account.load.writeWaits = [.init(holder: NodeID(.max), writes: 0.5, nanoseconds: 1e5)]
         var key = CoherenceMessage.Account.Key([107, 0, 255])
         (key.reads, key.writes, key.hits, key.misses) = (1.5, 2.5, 3.5, 4.5)
@@ -89,13 +93,14 @@ import Testing
                   requests: 1 ownerless: 2 refused: 3 unanswered: 4 soft: 5 writes: 6
                   without_memory: 7 unreachable: 8 certificate_expiry: 9 flash_bytes: 10
                   flash_limit_bytes: 11 flash_problem: "is slow"
-                  backup_bytes: 12 reserve_bytes: 13 backup_evictions: 14
+                  backup_bytes: 12 reserve_bytes: 13 backup_evictions: 14 is_stopping: true
                 }
                 near {
                   memory_reads: 1.5 socket_reads: 2.5 forwarded_reads: 3.5 saved_bytes: 4.5
                   copies: 5
                 }
                 write_waits { holder: 18446744073709551615 writes: 0.5 nanoseconds: 1e5 }
+                guests { kind: 1 id: 3 name: "web" address: "::1" concerns: 2 health {} }
               }
               keys {
                 key: "k\\000\\377" reads: 1.5 writes: 2.5 hits: 3.5 misses: 4.5 bytes: 5.5

@@ -7,7 +7,6 @@ import Testing
 @Suite struct GuestSessionTests {
     private var sessions = ReadSessions(bootID: 1, at: Instant(nanoseconds: -1_000_000_000))
     private let guest = NodeID(7)
-    private let name = NodeID(99)
 
     private func time(_ milliseconds: Int64) -> Instant {
         Instant(nanoseconds: milliseconds * 1_000_000)
@@ -19,7 +18,7 @@ import Testing
     {
         sessions.renew(
             NodeID(id), bootID: 1, session: 0, at: time(now), serveUntil: time(now + 1_800),
-            isNear: true, over: LeaseLink(loop: 0, connection: link, name: name)) ?? .none
+            isNear: true, over: LeaseLink(loop: 0, connection: link)) ?? .none
     }
 
     @Test mutating func aNewLinkGetsANewSessionAndEndsNone() {
@@ -39,11 +38,12 @@ import Testing
         #expect(sessions.mayKeep(guest, session: session, at: time(200)))
     }
 
-    @Test mutating func anIgnoredRecallBansTheNextProcessOfThatName() {
+    @Test mutating func anIgnoredRecallBansOnlyThatProcess() {
         renew(at: 0)
         _ = sessions.recallAll(at: time(10))
         let next = renew(8, link: 2, at: 600).session
-        #expect(next > 0 && !sessions.mayKeep(NodeID(8), session: next, at: time(600)))
+        #expect(sessions.mayKeep(NodeID(8), session: next, at: time(600)))
+        #expect(sessions.banned(at: time(600)) == [guest])
         #expect(sessions.banned(at: time(10_600)).isEmpty)
     }
 
@@ -55,7 +55,61 @@ import Testing
             sessions.excuse(session, guest, owingSince: time(began), at: time(end))
             renew(at: end)
         }
-        #expect(sessions.banned(at: time(600)) == [name])
+        #expect(sessions.banned(at: time(600)) == [guest])
+    }
+
+    /// Writes a key that two guests hold every 250 ms for 30 s, and returns the banned guests.
+    ///
+    /// `delays` gives the milliseconds that each takes for a write, the shorter time first.
+    private mutating func bans(delays: (_ write: Int64) -> [Int64]) -> [NodeID] {
+        var (rounds, effects) = (InvalidationRounds(), [InvalidationRounds.Effect]())
+        let (hash, ids) = (KeyHash(value: 1), [NodeID(7), NodeID(8)])
+        for write in Int64(0)..<120 {
+            let began = write * 250
+            let held = ids.map { renew($0.value, at: began).session }
+            for (id, session) in zip(ids, held) { _ = rounds.keep(hash, by: id, session: session) }
+            let command = QueuedCommand(ticket: 1, bytes: [], key: [], deadline: .distantFuture)
+            _ = rounds.enqueue(command, hash, at: time(began), effects: &effects)
+            var now = began
+            for (place, delay) in delays(write).enumerated() {
+                while now < began + delay {
+                    now += 1
+                    _ = rounds.step(&sessions, at: time(now))
+                }
+                let copy = CoherenceMessage.Invalidation(
+                    session: held[place], id: rounds.roundCount, hash: hash)
+                _ = rounds.acknowledge(copy, by: ids[place], &sessions, at: time(now))
+            }
+            #expect(rounds.takeQueue(hash, at: time(now)).count == 1)
+            guard sessions.banned(at: time(now)).isEmpty else {
+                return sessions.banned(at: time(now))
+            }
+        }
+        return []
+    }
+
+    @Test mutating func aThrottledGuestIsBannedAndLosesItsSession() {
+        let first = renew(8, at: 0).session
+        let banned = bans { [1, $0 % 4 == 0 ? 1 : 60] }
+        #expect(banned == [NodeID(8)])
+        // The ban comes after about 2.3 s, and the session has not expired by then.
+        let next = renew(8, at: 2_000).session
+        #expect(next > first && sessions.end(of: first, NodeID(8), at: time(2_000)) != nil)
+    }
+
+    @Test mutating func aDistantGuestIsNotBanned() {
+        let banned = bans { [1, 80 + $0 % 10] }
+        #expect(banned.isEmpty)
+    }
+
+    @Test mutating func rareStallsBanNoGuest() {
+        let banned = bans { [1, $0 % 20 == 5 ? 200 : 1] }
+        #expect(banned.isEmpty)
+    }
+
+    @Test mutating func theOwnersStallsBanNoGuest() {
+        let banned = bans { $0 % 4 == 0 ? [1, 1] : [150, 151] }
+        #expect(banned.isEmpty)
     }
 
     @Test mutating func sessionsAndBansAreLimited() {

@@ -25,11 +25,12 @@ import Testing
         #expect(schema.unmet.isEmpty)
     }
 
-    @Test func theNameDecidesOnBansAndTheSecretOnTheID() throws {
+    @Test func theSecretDecidesOnTheID() throws {
         let one = try #require(GuestGreeting(words: ["20", "leases", secret, "web1"]))
         let renamed = try #require(GuestGreeting(words: ["21", "leases", secret, "web2", "later"]))
-        #expect(one.id == renamed.id && one.name(in: [1]) != renamed.name(in: [1]))
-        #expect(one.name(in: [1]) != one.name(in: [2]))
+        #expect(one.id == renamed.id)
+        #expect(GuestGreeting(line: Array(one.line.utf8)) == one)
+        #expect(GuestGreeting(line: Array("kiln status 20 leases \(secret) web1".utf8)) == nil)
         #expect(GuestGreeting(words: ["20", "leases", "short", "web1"]) == nil)
     }
 }

@@ -87,7 +87,7 @@ import Testing
 
     @Test func anOwnerAnswersOnceAndOnlyAfterItHasHeardTheMember() throws {
         let (guest, link) = (Bench.member(9).id, bench.connect(isPeer: true))
-        bench.router.admit(guest, GuestPass(name: guest, isLeaseLink: false), over: link)
+        bench.router.admit(guest, GuestPass(isLeaseLink: false), over: link)
         var output = ByteWriter(capacity: 64)
         for _ in 0..<3 {
             try bench.router.handleMessage(

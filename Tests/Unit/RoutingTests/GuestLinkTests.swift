@@ -17,7 +17,7 @@ import Testing
     }
 
     private static func admit(to bench: Bench) -> ConnectionNumber {
-        var pass = GuestPass(name: NodeID(1), isLeaseLink: true)
+        var pass = GuestPass(isLeaseLink: true)
         pass.prefix = Array("a:".utf8)
         let link = bench.connect(isPeer: true)
         bench.router.admit(Bench.member(9).id, pass, over: link)

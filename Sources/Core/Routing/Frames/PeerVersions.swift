@@ -17,7 +17,7 @@ public enum PeerVersions {
     public static let lastingBackups: UInt16 = 19
     /// The version with links from guests, and their messages.
     public static let guests: UInt16 = 20
-    /// The version in which an owner passes a guest's link on to another owner.
+    /// The version in which an owner passes a guest's link on, and a guest reports that it stops.
     public static let tunnels: UInt16 = 21
     /// The newest version that this release supports; each new message gets a named number here.
     public static let latest = tunnels

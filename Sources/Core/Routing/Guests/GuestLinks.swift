@@ -111,7 +111,7 @@ extension ClusterRouter {
         _ connection: ConnectionNumber
     ) throws(PeerFrameError) -> CoherenceMessage.Body? {
         let guest = message.sender
-        let link = LeaseLink(loop: host.loop, connection: connection.bits, name: pass.name)
+        let link = LeaseLink(loop: host.loop, connection: connection.bits)
         let body = try pass.screen(message.body)
         switch body {
         case .renewal(let renewal): return answer(renewal, of: guest, with: pass, over: link)

@@ -3,9 +3,9 @@
 // A guest is a near node that is no member. It has only an account, so an owner trusts it no more
 // than a client. The event loop checks its commands like a client's.
 public import Coherence
-public import Primitives
+import Primitives
 
-/// The identity and the rights of the guest at the other end of a link.
+/// The rights of the guest at the other end of a link.
 public struct GuestPass: Equatable, Sendable {
     /// The largest message, which is enough for a report on 256 of the longest keys.
     public static let messageLimit = 128 << 10
@@ -14,8 +14,6 @@ public struct GuestPass: Equatable, Sendable {
     /// The most traffic that one report on a quarter of a second counts for.
     static let heatLimit = (operations: 25e6, bytes: 2.5e9)
 
-    /// A hash of the guest's account and name.
-    public let name: NodeID
     /// True for the link that carries the guest's read lease.
     public let isLeaseLink: Bool
     /// The prefix of the account's keys.
@@ -26,10 +24,7 @@ public struct GuestPass: Equatable, Sendable {
     public var mayCopy = true
 
     /// Creates the pass of an unrestricted account.
-    public init(name: NodeID, isLeaseLink: Bool) {
-        self.name = name
-        self.isLeaseLink = isLeaseLink
-    }
+    public init(isLeaseLink: Bool) { self.isLeaseLink = isLeaseLink }
 
     /// Returns true if the guest may have a copy of a key.
     public func allowsCopy(of key: [UInt8]) -> Bool {
@@ -111,7 +106,9 @@ extension CoherenceMessage.Load {
         health.outcomes.refused = count(self.health?.outcomes.refused)
         health.outcomes.unanswered = count(self.health?.outcomes.unanswered)
         health.outcomes.soft = count(self.health?.outcomes.soft)
+        health.isStopping = self.health?.isStopping ?? false
         var load = Self()
+        load.concerns = concerns
         load.near = reads
         load.health = health
         load.operations = rate(operations)

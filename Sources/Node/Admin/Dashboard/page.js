@@ -66,7 +66,9 @@ function judge() {
   const { advice, command } = checks.find((check) => check.finding === verdict);
   if (level !== "ok") return [level === "warning" ? "warn" : "bad", verdict, advice + (command ? ` Command: ${command}` : "")];
   const hot = checks.find((check) => check.topic === "hot-keys").finding;
-  return ["good", verdict, state.members.length > 1 ? `${hot} The leader is ${state.cluster.leader}.` : hot];
+  const leader = state.members.length > 1 ? [`The leader is ${state.cluster.leader}.`] : [];
+  const near = checks.filter((check) => check.topic === "near-nodes" && check.advice).map((check) => check.finding);
+  return ["good", verdict, [hot, ...leader, ...near].join(" ")];
 }
 
 function showHealth() {

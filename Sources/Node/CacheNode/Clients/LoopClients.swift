@@ -250,7 +250,7 @@ struct LoopClients: ~Copyable {
         connection.pointee.next?.pointee.previous = connection.pointee.previous
         if !connection.pointee.isMember { shared.clientCount.leave(connection.pointee.peer) }
         if connection.pointee.guest?.pass.isLeaseLink == true, let guest = connection.pointee.node {
-            shared.cluster?.guests.removeLink(of: guest)
+            shared.cluster?.guests.removeLink(of: guest, at: now.instant)
         }
         counters.add(.currentConnections, -1)
         closed.append(connection)

@@ -91,7 +91,9 @@ extension DataLoop {
                 bytes += $0.store.statistics.liveBytes
             }
             answer.value = bytes
-        case .returnLeases: router.returnLeases()
+        case .returnLeases:
+            router.returnLeases()
+            traffic.guestReports.announceStop(shared, at: now.instant, &router)
         case .evictAll:
             // Unlike `flush_all`, this lets an heir of the memory accept older items from others.
             for shard in 0..<shards.count { shards.withShard(shard) { $0.flush([]) } }

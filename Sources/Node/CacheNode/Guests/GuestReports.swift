@@ -10,6 +10,14 @@ internal import Routing
 /// Sends a guest's load to all owners: each second while it changes, and else every ten seconds.
 struct GuestReports {
     private var last: (load: CoherenceMessage.Load, time: Instant)?
+    private var isStopping = false
+
+    /// Tells the owners that this guest stops or restarts, so that they do not miss it.
+    mutating func announceStop(_ shared: NodeShared, at now: Instant, _ router: inout ClusterRouter)
+    {
+        isStopping = true
+        send(shared, at: now, &router)
+    }
 
     mutating func send(_ shared: NodeShared, at now: Instant, _ router: inout ClusterRouter) {
         guard let cluster = shared.cluster, cluster.guest != nil else { return }
@@ -19,6 +27,7 @@ struct GuestReports {
         }
         shared.addNearRates(to: &load)
         load.addTotals(of: shared)
+        load.health?.isStopping = isStopping
         var report = CoherenceMessage.Account(number: 0)
         report.load = load.ofGuest
         if let last, last.load == report.load, now < last.time + .seconds(10) { return }

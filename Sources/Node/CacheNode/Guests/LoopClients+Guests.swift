@@ -1,4 +1,5 @@
 // An owner's connections from guests: `kiln guest` makes one a link, which keeps its account.
+internal import Coherence
 internal import DataPlane
 internal import HotKeys
 internal import NodeControl
@@ -43,8 +44,7 @@ extension LoopClients {
         guard greeting.purpose != .commands, !connection.state.isClosed else { return }
         PeerConnection.retryPromptly(connection.pointee.descriptor)
         if let owner = greeting.tunnelEnd { return passOn(connection, to: owner, &router) }
-        var pass = GuestPass(
-            name: greeting.name(in: account?.name ?? []), isLeaseLink: greeting.purpose == .leases)
+        var pass = GuestPass(isLeaseLink: greeting.purpose == .leases)
         let rights = Rights(rawValue: welcome.rights)
         (pass.mayRead, pass.mayCopy) = (rights.contains(.read), rights.contains(.near))
         pass.prefix = welcome.prefix
@@ -60,8 +60,22 @@ extension LoopClients {
         guard pass.isLeaseLink else { return }
         shared.cluster?.guests.addLink(
             of: GuestBook.Entry(
-                greeting.id, name: greeting.name, address: connection.pointee.peer.hostText,
-                account: account.map { percentEncoded($0.name) }))
+                greeting.id, machine(of: greeting, connection),
+                account: account.map { percentEncoded($0.name) },
+                announcesStop: greeting.version >= PeerVersions.tunnels))
+    }
+
+    /// Records a line that was refused for lack of a login, if it is a guest's greeting.
+    func noteRefusedGuest(_ line: some Collection<UInt8>, _ connection: ConnectionPointer) {
+        guard let greeting = GuestGreeting(line: line) else { return }
+        shared.cluster?.guests.recordRefusal(
+            of: greeting.id, machine(of: greeting, connection), at: now.instant)
+    }
+
+    private func machine(of greeting: GuestGreeting, _ connection: ConnectionPointer)
+        -> GuestMachine
+    {
+        GuestMachine(name: greeting.name, address: connection.pointee.peer.hostText)
     }
 
     private func objection(

@@ -250,6 +250,7 @@ extension CoherenceMessage.Load {
         limitBytes = shared.shards.pool.limitBytes
         concerns = NodeConcerns(of: shared, connections: connections).rawValue
         health = NodeHealth(of: shared)
+        guests = shared.cluster?.guests.report ?? []
         guard let outages = shared.cluster?.outages else { return }
         (softAnswers, owedDeletes) = outages.use {
             (Int(clamping: $0.earlyAnswers + $0.lateAnswers), $0.count)

@@ -146,7 +146,8 @@ final class LoopHost: RouterHost {
             shared.counters[loop].add(.peerReports, 1)
             shared.noteWork()
             shared.hotKeys.put(heat, of: ClusterHeat.guests)
-        case .guest(.load(let load, let guest)):
+        case .guest(.load(var load, let guest)):
+            load.concerns &= NodeConcerns.ofGuests.rawValue
             shared.counters[loop].add(.peerReports, 1)
             clustered.cluster.guests.record(load, of: guest)
         case .copiesRecalled: clustered.cluster.post(.copiesRecalled)

@@ -18,7 +18,7 @@ extension PeerTraffic {
         let now = clients.now.instant
         switch link.state {
         case .down:
-            guard now >= link.due, !clients.isStopping else { break }
+            guard link.isDue(at: now), !clients.isStopping else { break }
             use(link, &clients, &router) { _, _, _ throws(PeerFailure) in try link.open(at: now) }
         case .connecting, .securing, .greeting, .proving:
             if now >= link.due { return drop(link, "no answer in time", &clients, &router) }

@@ -27,6 +27,8 @@ extension PeerTraffic {
         }
         shared.publishHealth(of: number, unreachable: unreachable, at: now)
         clients.reviewGuests(&router)
-        if number == 0 { guestReports.send(shared, at: now, &router) }
+        guard number == 0 else { return }
+        guestReports.send(shared, at: now, &router)
+        shared.reviewGuestBook(at: now)
     }
 }

@@ -20,6 +20,7 @@ extension DataLoop {
         case .noLine: connection.state.beginClosing()
         case .refused(let text, let count, let closes, let stranger):
             windows[window].parsed += count
+            clients.noteRefusedGuest(bytes.prefix(count), connection)
             refuseLogin(connection) { $0.append(text) }
             if let stranger {
                 shared.warnings.warnOfStranger(stranger, connection.pointee.peer, at: now.instant)

@@ -33,7 +33,7 @@ struct StatusCheck: Equatable {
 
 /// The answers to all questions about a cache.
 struct ClusterStatus {
-    /// The findings, in the order of their importance; every topic has at least one.
+    /// The findings, in the order of their importance; only `near-nodes` may have none.
     let checks: [StatusCheck]
     /// The members of the answer that `kiln backup` shows.
     private let (reserves, sessions): ([JSONText], [JSONText])
@@ -46,7 +46,8 @@ struct ClusterStatus {
             return
         }
         let topics: [(String, [StatusCheck])] = [
-            ("serving", facts.serving), ("resilience", facts.resilience + facts.sessionAdvice),
+            ("serving", facts.serving), ("near-nodes", facts.nearNodes),
+            ("resilience", facts.resilience + facts.sessionAdvice),
             ("freshness", facts.freshness), ("hot-keys", [facts.heat]),
             ("capacity", facts.capacity), ("versions", [facts.versions]),
             ("security", facts.security),

@@ -23,11 +23,15 @@ struct NodeConcerns: OptionSet, Sendable {
     static let duplicateWrites = Self(rawValue: 1_024)
     static let fullMemory = Self(rawValue: 16_384)
     static let evictsBackups = Self(rawValue: 1 << 20)
+    static let badServerList = Self(rawValue: 1 << 30)
     // These four describe how clients connect, and are no problems by themselves.
     static let remoteClients = Self(rawValue: 2_048)
     static let plainClients = Self(rawValue: 4_096)
     static let noPasswords = Self(rawValue: 8_192)
     static let trustedNetwork = Self(rawValue: 32_768)
+
+    /// The concerns that count in a guest's report; the others are about owners.
+    static let ofGuests: Self = [.connectionLimit, .badServerList]
 }
 
 extension NodeConcerns {
@@ -65,6 +69,7 @@ extension NodeConcerns {
             insert(.plainClients)
         }
         guard let cluster = shared.cluster else { return }
+        if cluster.guest?.serverListFault.withLock({ $0 }) != nil { insert(.badServerList) }
         let (isFull, disk) = cluster.metrics.withLock { ($0.problems.isDiskFull, $0.problems.disk) }
         if isFull { insert(.fullDisk) }
         if disk != .working { insert(disk == .full ? .diskOnReserve : .failingDisk) }

@@ -46,7 +46,7 @@ extension StatusFacts {
         let checks =
             warn(
                 of: .connectionLimit, "The connection limit is nearly reached on",
-                "Raise -c, or use fewer connections.")
+                "Further clients and near nodes are refused. Raise -c, or use fewer connections.")
             + warn(
                 of: .evictsBackups, "Backed-up items were evicted on",
                 "That happened within five minutes. If they exceed their reserve, raise"
@@ -115,7 +115,7 @@ extension StatusFacts {
                 "See --tls-cert. \(advice)")
             + warn(of: .plainLinks, "Links between nodes may be unencrypted on", advice)
         let all = (expiringCertificate.map { [$0] } ?? []) + checks
-        let expiry = nodes.compactMap(\.health.certificateExpiry).min()
+        let expiry = (nodes + fleet.guests).compactMap(\.health.certificateExpiry).min()
         let note = expiry.map { "The first certificate \(timeLeft(until: $0))." }
         return all.isEmpty ? [.ok(access, note ?? "")] : all
     }
@@ -145,10 +145,11 @@ extension StatusFacts {
     }
 
     private var expiringCertificate: StatusCheck? {
-        guard let first = nodes.compactMap(\.health.certificateExpiry).min(),
+        let holders = nodes + fleet.guests
+        guard let first = holders.compactMap(\.health.certificateExpiry).min(),
             first - unixSeconds < Self.renewalSeconds
         else { return nil }
-        let names = Self.names(nodes.filter { $0.health.certificateExpiry == first })
+        let names = Self.names(holders.filter { $0.health.certificateExpiry == first })
         return .warning(
             "A certificate of \(names) \(timeLeft(until: first)).",
             "New TLS connections fail with an expired certificate. Replace its file and send the"
@@ -164,9 +165,10 @@ extension StatusFacts {
 
     /// Returns a warning that names the nodes with a concern, if there are any.
     func warn(
-        of concern: NodeConcerns, _ finding: String, _ advice: String, run command: String? = nil
+        of concern: NodeConcerns, among chosen: [Node]? = nil, _ finding: String, _ advice: String,
+        run command: String? = nil
     ) -> [StatusCheck] {
-        let concerned = nodes.filter { $0.concerns.contains(concern) }
+        let concerned = (chosen ?? nodes).filter { $0.concerns.contains(concern) }
         return concerned.isEmpty
             ? [] : [.warning("\(finding) \(Self.names(concerned)).", advice, run: command)]
     }

@@ -7,7 +7,7 @@ internal import Primitives
 extension StatusFacts {
     /// The share of failed requests that gets a warning; half of 1 %, so that no window misses
     /// that.
-    private static let failureLimit = 0.005
+    static let failureLimit = 0.005
 
     var roster: Roster { cluster?.problems.roster ?? Roster() }
 
@@ -21,12 +21,12 @@ extension StatusFacts {
                     advice: explanation(of: reasonNotReady) + absent)
             ]
         }
-        let checks = [absentOwners, waitingNodes, silentOwners, brokenLinks, failures, nearNodes]
+        let checks = [absentOwners, waitingNodes, silentOwners, brokenLinks, failures, nearMembers]
         guard checks.allSatisfy(\.isEmpty) else { return Array(checks.joined()) }
         let owners = roster.expected
         let all =
             owners <= 1 ? "The node is" : owners == 2 ? "Both nodes are" : "All \(owners) nodes are"
-        let near = guestCount + (topology?.members.count(where: \.isNear) ?? 0)
+        let near = fleet.guests.count + (topology?.members.count(where: \.isNear) ?? 0)
         let others = near == 0 ? "" : ", with \(Self.count(near, "near node"))"
         return [.ok("\(all) serving\(others).")]
     }
@@ -125,9 +125,12 @@ extension StatusFacts {
     }
 
     /// The pairs of running nodes of which the first gets no replies from the second.
-    var cuts: [(from: Node, to: Member)] {
+    var cuts: [(from: Node, to: Member)] { cuts(from: nodes) }
+
+    /// Returns the running members from which each of `sources` gets no replies.
+    func cuts(from sources: [Node]) -> [(from: Node, to: Member)] {
         guard let topology else { return [] }
-        return nodes.flatMap { node in
+        return sources.flatMap { node in
             node.health.unreachable.compactMap(topology.memberIndex).map { topology.members[$0] }
                 .filter { !isDown($0.name) && !($0.isNear && node.isNear) }.map { (node, $0) }
         }
@@ -136,18 +139,17 @@ extension StatusFacts {
     private var brokenLinks: [StatusCheck] {
         let pairs = cuts.map { "\($0.from.name) cannot reach \($0.to.name)" }
         guard !pairs.isEmpty else { return [] }
-        let effect = guestCount > 0 ? ", unless a near node goes through another node" : ""
         return [
             .warning(
                 "Some nodes cannot reach each other.",
-                "\(Self.list(pairs)). Requests between them fail\(effect). Check the firewalls"
-                    + " and the network for their peer ports"
-                    + (guestCount > 0 ? " and client ports." : "."))
+                "\(Self.list(pairs)). Requests between them fail. Check the firewalls and the"
+                    + " network for their peer ports.")
         ]
     }
 
-    private var failures: [StatusCheck] {
-        let unserved = failure(\.failedShare, of: "requests failed") { counts in
+    /// Returns a warning if too many requests have failed on any of `nodes`.
+    func failedRequests(on nodes: [Node]) -> [StatusCheck] {
+        failure(\.failedShare, of: "requests failed", on: nodes) { counts in
             let causes = [
                 (counts.ownerless, "had no serving owner"),
                 (counts.refused, "could not be passed to their owner"),
@@ -157,16 +159,20 @@ extension StatusFacts {
                 counts.soft > 0 ? " \(Self.count(counts.soft, "write")) got a soft answer." : ""
             return "\(causes). Such reads miss.\(soft) The node's log names the peer."
         }
-        let unstored = failure(\.unstoredShare, of: "writes were refused") { counts in
+    }
+
+    private var failures: [StatusCheck] {
+        let unstored = failure(\.unstoredShare, of: "writes were refused", on: nodes) { counts in
             "\(counts.withoutMemory) found no memory. Raise -m. If the node has -M, dropping that"
                 + " lets it evict items instead."
         }
-        return unserved + unstored
+        return failedRequests(on: nodes) + unstored
     }
 
     /// Returns a warning about the node with the highest share of failures, if that is too high.
     private func failure(
-        _ share: (RequestOutcomes) -> Double, of what: String, cause: (RequestOutcomes) -> String
+        _ share: (RequestOutcomes) -> Double, of what: String, on nodes: [Node],
+        cause: (RequestOutcomes) -> String
     ) -> [StatusCheck] {
         let failing = nodes.map { (node: $0, share: share($0.health.outcomes)) }
             .filter { $0.share >= Self.failureLimit }.sorted { $0.share > $1.share }
@@ -180,7 +186,7 @@ extension StatusFacts {
         ]
     }
 
-    private var nearNodes: [StatusCheck] {
+    private var nearMembers: [StatusCheck] {
         var checks: [StatusCheck] = []
         if let first = roster.deadNear.min() {
             checks.append(

@@ -10,7 +10,7 @@ internal import Synchronization
 
 /// The state of a cache, as one node sees it.
 struct StatusFacts {
-    /// A node that was asked for its load.
+    /// A node that was asked for its load, or a guest that has reported it.
     struct Node {
         var id: NodeID?
         var name: String
@@ -42,8 +42,8 @@ struct StatusFacts {
     var nodes: [Node] = []
     /// On a guest, the finding on its links, which is all that it knows.
     var guestCheck: StatusCheck?
-    /// The number of guests that are connected to this node.
-    var guestCount = 0
+    /// On an owner, the state of the guests.
+    var fleet = FleetFacts()
     /// The routing table in use; nil without one.
     var topology: Topology?
     /// The costliest loss of a machine; nil if it is not known.
@@ -72,7 +72,6 @@ extension StatusFacts {
         reasonNotReady = shared.reasonNotReady
         guestCheck = shared.cluster?.guest?.check(
             reasonNotReady: reasonNotReady, wantsCopies: shared.regions != nil)
-        guestCount = shared.cluster?.guests.all.count ?? 0
         cluster = shared.cluster?.metrics.withLock { $0 }
         let (own, table) = (
             shared.cluster?.member.id, shared.cluster?.table.withLock { $0 }?.gate.table
@@ -87,10 +86,7 @@ extension StatusFacts {
         unprotectedSessions = shared.health.unprotectedSessions.withLock { $0 }
         nodes = loads.compactMap { id, load in
             guard let table, let index = id.flatMap(table.topology.memberIndex) else {
-                if let id, let name = shared.cluster?.guests.name(of: id) {
-                    return Node(id: id, name: name, isNear: true, load: load)
-                }
-                // Any other node has left the table since it was asked.
+                // Any other node is a guest, or has left the table since it was asked.
                 guard id == own else { return nil }
                 let member = shared.cluster?.member
                 return Node(
@@ -99,6 +95,14 @@ extension StatusFacts {
             }
             let member = table.topology.members[index]
             return Node(id: id, name: member.name, isNear: member.isNear, load: load)
+        }
+        if let book = shared.cluster?.guests {
+            let notes = nodes.flatMap { node in
+                (node.id == own ? book.notes : node.load?.guests ?? []).map {
+                    (owner: node.name, note: $0)
+                }
+            }
+            fleet = FleetFacts(connected: book.all, notes: notes)
         }
         guard shared.hotKeys.isOn else { return }
         let owners = table?.shares.count { $0.share > 0 } ?? 1

@@ -190,6 +190,8 @@ final class GuestRelay {
             lastFailure = ("\(connection.place.text): \(failure.reason)", now)
         }
         close(connection, at: now)
+        // A refusal would only be repeated, and each one costs the owner a handshake.
+        if failure.isMismatch { nextOpening = now + .seconds(1) }
     }
 
     private func close(_ connection: Connection, at now: Instant) {

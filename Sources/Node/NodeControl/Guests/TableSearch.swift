@@ -24,6 +24,8 @@ final class TableSearch {
         var server: Int?
         var askedAt = Instant.distantPast
         var answeredAt = Instant.distantPast
+        /// The time that the last answer took.
+        var roundTrip = Interval.zero
         /// True if an open link has answered since the last attempt, whose failure is outdated.
         var isAnsweredByLink = false
         let memberPause = Interval.seconds(.random(in: TableSearch.memberPauseSeconds))
@@ -90,8 +92,8 @@ final class TableSearch {
         for probe in probes + remembered where probe.state != .down && now >= probe.due {
             close(probe, "no answer in time", at: now)
         }
-        for (server, probe) in probes.enumerated() where probe.state == .down && now >= probe.due {
-            guard isDue(server, members, at: now) else { continue }
+        for (server, probe) in probes.enumerated() where probe.state == .down {
+            guard probe.isDue(at: now), isDue(server, members, at: now) else { continue }
             probe.askedAt = now
             if hasLease, let welcome = access.welcome(ofLinkTo: probe.place) {
                 probe.isAnsweredByLink = true
@@ -106,7 +108,9 @@ final class TableSearch {
     private func isDue(_ server: Int, _ members: [Member], at now: Instant) -> Bool {
         let probe = probes[server]
         guard hasLease, !membership.isOutvoted else {
-            return now >= probe.answeredAt + Self.shortPause
+            // A slow answer shows a busy server, which needs its time for the guests' links.
+            let pause = min(max(probe.roundTrip * 4, Self.shortPause), Self.doubtPause)
+            return now >= probe.answeredAt + pause
         }
         guard membership.answers[server] == membership.cluster else {
             return now >= probe.askedAt + Self.doubtPause
@@ -123,7 +127,7 @@ final class TableSearch {
         guard now >= turn, let probe = remembered.first else { return }
         nextTurn = now + Self.turnTime
         remembered.append(remembered.removeFirst())
-        if probe.state == .down, now >= probe.due { open(probe, at: now) }
+        if probe.state == .down, probe.isDue(at: now) { open(probe, at: now) }
     }
 
     private func open(_ probe: Probe, at now: Instant) {
@@ -175,6 +179,7 @@ final class TableSearch {
 
     private func record(_ welcome: GuestWelcome, of probe: Probe, at now: Instant) {
         probe.answeredAt = now
+        if probe.server != nil { probe.roundTrip = now - probe.askedAt }
         if let server = probe.server {
             membership.record(welcome.cluster, from: server, at: now)
             let isForeign = membership.choice(at: now).map { $0 != welcome.cluster } ?? false

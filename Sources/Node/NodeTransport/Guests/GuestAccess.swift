@@ -35,8 +35,10 @@ package final class GuestAccess: Sendable {
     package let serverListFault = Mutex<ServerListFault?>(nil)
     /// True once the guest has reached all owners, or has stopped waiting for the last ones.
     package let hasStarted = Atomic(false)
-    /// Set when a node refuses the login, or either side refuses the other's certificate.
-    let isRefused = Atomic(false)
+    /// The last time that a node refused the login, or either side the other's certificate.
+    let refusedAt = Mutex(Instant.distantPast)
+    /// The number of times that the credentials have been read again.
+    let reloads = Atomic(0)
     /// The state of the credentials' files at the last refusal.
     private let refusedFiles = Mutex<[FileStamp?]?>(nil)
 
@@ -52,17 +54,16 @@ package final class GuestAccess: Sendable {
     package func reload() throws(NodeError) {
         let next = try GuestCredentials(settings)
         credentials.withLock { $0 = next }
+        reloads.wrappingAdd(1, ordering: .releasing)
     }
 
-    /// Returns true if there has been a refusal, and the files may have changed since the last.
+    /// Returns true while refusals go on, if the files may have changed since the last call.
     package func takeRefusal() -> Bool {
-        guard isRefused.exchange(false, ordering: .acquiring) else { return false }
+        let last = refusedAt.withLock { $0 }
+        guard clock.now - last <= GuestDialer.refusalPauses.upperBound else { return false }
         let paths = [settings.passwordFile, settings.tls?.authorities, settings.tls?.certificate]
         let stamps = paths.map { $0.flatMap(FileStamp.init) }
-        return refusedFiles.withLock { last in
-            defer { last = stamps }
-            return last != stamps
-        }
+        return refusedFiles.withLock { exchange(&$0, with: stamps) != stamps }
     }
 
     /// The expiry of `--client-cert`, in seconds since 1970.

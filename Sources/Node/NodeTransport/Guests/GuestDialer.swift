@@ -16,10 +16,21 @@ package final class GuestDialer {
         let name: String
     }
 
-    private enum Stage { case probing, loggingIn, greeting }
+    private enum Stage { case probing, loggingIn, refused, greeting }
 
     /// The attempts in a row at an address that has worked, and at a balancer.
     private static let (knownAttempts, balancerAttempts) = (12, 64)
+    /// The pause after a refusal, which doubles, because each attempt costs the owner a handshake.
+    static let refusalPauses = Interval.milliseconds(20)...Interval.seconds(10)
+
+    /// The refusals since the last success.
+    private struct Refusals {
+        var pause = Interval.zero
+        /// True if the latest attempt was refused.
+        var isLatest = false
+        /// The value of ``GuestAccess/reloads`` when that attempt began.
+        var reloads = 0
+    }
 
     private let access: GuestAccess
     private let purpose: GuestGreeting.Purpose
@@ -41,6 +52,7 @@ package final class GuestDialer {
     /// The names that the owner's certificate may have, the likeliest first, for use in a tunnel.
     private var names: [String] = []
     private var ownerName = ""
+    private var refusals = Refusals()
 
     /// Prepares a link to one of the `members`.
     package init(
@@ -101,6 +113,30 @@ package final class GuestDialer {
         }
     }
 
+    // MARK: Refusals
+
+    /// The least time until the next attempt.
+    var pause: Interval { refusals.isLatest ? refusals.pause : .zero }
+
+    /// True if the credentials that were refused have been replaced, which ends the pause.
+    var hasNewCredentials: Bool {
+        refusals.isLatest && refusals.reloads != access.reloads.load(ordering: .acquiring)
+    }
+
+    func beginAttempt() {
+        if hasNewCredentials { refusals.pause = .zero }
+        (refusals.isLatest, refusals.reloads) = (false, access.reloads.load(ordering: .acquiring))
+        stage = .probing
+    }
+
+    /// Lengthens the pause, and makes the guest check whether its credentials have been replaced.
+    func noteRefusal() {
+        let (pauses, now) = (Self.refusalPauses, access.clock.now)
+        refusals.pause = min(max(refusals.pause * 2, pauses.lowerBound), pauses.upperBound)
+        refusals.isLatest = true
+        access.refusedAt.withLock { $0 = now }
+    }
+
     // MARK: Tunnels
 
     package var opensTunnel: Bool { tunnelEnd != nil }
@@ -146,13 +182,13 @@ package final class GuestDialer {
         case (.probing, _) where reply.hasPrefix("VERSION "), (.loggingIn, "STORED"): return greet()
         case (.greeting, "OK"): return nil
         case (.greeting, TextLogin.demand):
+            noteRefusal()
             throw PeerFailure(mismatch: "it needs a login: give --account and --password-file")
         case (.loggingIn, _) where reply.hasPrefix("CLIENT_ERROR"):
             noteRefusal()
-            let hasMarks = access.credentials.withLock { $0.hasMarks }
-            let hint =
-                hasMarks ? ", which begins or ends with a space or is in quotation marks" : ""
-            throw PeerFailure(mismatch: "it refuses the account or its password\(hint)")
+            defer { stage = .refused }
+            return greet()
+        case (.refused, _): throw loginRefusal
         case (_, "ERROR"): throw PeerFailure(mismatch: "it is not a Kiln node")
         case _ where reply.hasPrefix("CLIENT_ERROR kiln: unknown verb"):
             throw PeerFailure(mismatch: "it runs an older release: upgrade it, or use --join")
@@ -182,6 +218,7 @@ package final class GuestDialer {
         isMisdirected = owner != nil && owner != welcome.node
         guard !isMisdirected else { throw PeerFailure("another node answers there") }
         (self.welcome, attempts, hasWorked) = (welcome, 0, true)
+        refusals.pause = .zero
         // A search for the table may reach another cluster, with other rights.
         if owner != nil || purpose == .commands { access.welcome.withLock { $0 = welcome } }
         if entrance == nil { names = [target.name] + names.filter { $0 != target.name } }
@@ -192,12 +229,16 @@ package final class GuestDialer {
         }
     }
 
-    /// Makes the guest check whether its password or certificates have been replaced.
-    func noteRefusal() { access.isRefused.store(true, ordering: .releasing) }
+    private var loginRefusal: PeerFailure {
+        let hasMarks = access.credentials.withLock { $0.hasMarks }
+        let hint = hasMarks ? ", which begins or ends with a space or is in quotation marks" : ""
+        return PeerFailure(mismatch: "it refuses the account or its password\(hint)")
+    }
 
     /// Returns the likely cause of a connection that ends during the greeting.
     func explain(_ failure: PeerFailure) -> PeerFailure {
-        usesTLS
+        guard stage != .refused else { return loginRefusal }
+        return usesTLS
             ? failure
             : PeerFailure("\(failure.reason); give its client port, and --ca-file if it uses TLS")
     }

@@ -2,6 +2,8 @@
 //
 //     guest  kiln guest VERSION PURPOSE SECRET NAME [OWNER]
 //     owner  OK, and a `welcome` frame; or one error line
+//
+// A guest sends the command after a refused login too, so that the owner can report it by name.
 internal import Placement
 package import Primitives
 internal import Routing
@@ -52,6 +54,13 @@ package struct GuestGreeting: Equatable, Sendable {
         tunnelEnd = words.dropFirst(4).first.flatMap { UInt64($0) }.map { NodeID($0) }
     }
 
+    /// Parses a whole line; returns nil for any other command.
+    package init?(line: some Collection<UInt8>) {
+        guard line.starts(with: "kiln guest ".utf8) else { return nil }
+        let words = line.split { $0 <= UInt8(ascii: " ") }.dropFirst(2)
+        self.init(words: words.map { String(decoding: $0, as: UTF8.self) })
+    }
+
     var line: String {
         let owner = tunnelEnd.map { " \($0.value)" } ?? ""
         return "kiln guest \(version) \(purpose.rawValue) \(secret) \(name)\(owner)\r\n"
@@ -59,9 +68,6 @@ package struct GuestGreeting: Equatable, Sendable {
 
     /// The guest's ID; the hash is cryptographic, so that nobody can choose another node's.
     package var id: NodeID { Self.hash(Array(secret.utf8)) }
-
-    /// Returns the name by which the guest is banned.
-    package func name(in account: [UInt8]) -> NodeID { Self.hash(account + " \(name)".utf8) }
 
     /// Returns a text of 22 characters that stands for `text`, and that no other guest uses.
     package func uniqueName(for text: [UInt8]) -> String {

@@ -45,6 +45,11 @@ open class PeerConnection {
     }
 
     private static let greetingTime: Duration = .seconds(2)
+    /// The time for the rest of a guest's greeting, once its TLS handshake is done.
+    ///
+    /// That owner is alive and has paid for the handshake. If guests gave up on it while it is
+    /// busy, it would spend all its time on attempts that never finish.
+    private static let answeredGreetingTime = Interval.seconds(8)
     /// The receive buffer size during the greeting, large enough for anything one TLS read returns.
     private static let greetingRoom = 64 << 10
     /// The most that one read takes beyond its room, because a partial frame is moved afterwards.
@@ -120,8 +125,14 @@ open class PeerConnection {
 
     // MARK: Opening
 
+    /// Returns true if a closed connection should be tried again.
+    package final func isDue(at now: Instant) -> Bool {
+        now >= due || guest?.hasNewCredentials == true
+    }
+
     /// Starts a nonblocking connection attempt.
     package final func open(at now: Instant) throws(PeerFailure) {
+        guest?.beginAttempt()
         if let guest { place = guest.address }
         target = caller.resolver.address(of: place.host, port: place.port)
         guard let target else {
@@ -148,6 +159,7 @@ open class PeerConnection {
     package final func open(overTunnel tunnel: PeerConnection, at now: Instant) throws(PeerFailure)
     {
         hangUp()
+        guest?.beginAttempt()
         guest?.enter(tunnel.guest)
         descriptor = tunnel.takeSocket()
         try awaitConnection(at: now)
@@ -240,8 +252,13 @@ open class PeerConnection {
             guard tls?.hasReceived == true || PeerTLS.isSession(descriptor) != false else {
                 throw PeerFailure(mismatch: "it does not use TLS: remove --ca-file")
             }
-            _ = try receive(Self.greetingRoom)
+            do throws(PeerFailure) { _ = try receive(Self.greetingRoom) } catch {
+                guard tls?.hasReceived == false else { throw error }
+                // A full node cannot say so without the handshake that it wants to spare.
+                throw PeerFailure("\(error.reason), perhaps at its connection limit")
+            }
             guard tls?.isReady == true else { return }
+            due = now + Self.answeredGreetingTime
             sayHello()
             return try transmit()
         }
@@ -482,7 +499,8 @@ open class PeerConnection {
         outgoing.removeAll()
         input.release()
         if guest?.fail(reason, at: now) == true { failures = 0 }
-        let wait = min(Self.longestRetry, Self.shortestRetry << Int64(min(failures, 7)))
+        let usual = min(Self.longestRetry, Self.shortestRetry << Int64(min(failures, 7)))
+        let wait = max(usual, guest?.pause.nanoseconds ?? 0)
         failures += 1
         due = now.advanced(by: .nanoseconds(Int64.random(in: wait / 2...wait)))
         lastFailure = reason

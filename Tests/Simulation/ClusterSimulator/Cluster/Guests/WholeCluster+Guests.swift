@@ -192,8 +192,7 @@ extension WholeCluster {
     func pass(for number: Int, of loop: ClusterLoop) -> (id: NodeID, pass: GuestPass)? {
         let node = nodes[loop.address.machine]
         guard let guest = node.guest else { return nil }
-        // Bans would keep most guests without copies, so every process has a name of its own.
-        var pass = GuestPass(name: guest.id, isLeaseLink: loop.router.isLeaseLink(number))
+        var pass = GuestPass(isLeaseLink: loop.router.isLeaseLink(number))
         pass.prefix = guest.prefix
         return (guest.id, pass)
     }
