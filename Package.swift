@@ -189,7 +189,7 @@ let package = Package(
         .target(
             name: "Admin",
             dependencies: [
-                "CacheNode", .product(name: "NIOHTTP1", package: "swift-nio"),
+                "CacheNode", "TLS", .product(name: "NIOHTTP1", package: "swift-nio"),
                 .product(name: "NIOCore", package: "swift-nio"),
                 .product(name: "NIOPosix", package: "swift-nio"),
                 logging,

@@ -50,6 +50,8 @@ public enum AdminServer {
                 channel.closeFuture.whenComplete { _ in connections.remove(channel) }
                 connections.add(channel)?.close(promise: nil)
                 return channel.eventLoop.makeCompletedFuture {
+                    let transports = node.transports(at: channel.localAddress?.ipAddress)
+                    try channel.pipeline.syncOperations.addHandler(OptionalTLS(transports))
                     let connection = try HTTPConnection(channel)
                     Task(executorPreference: executor) { await connection.serve(routes, logger) }
                 }

@@ -277,6 +277,49 @@ public final class TLSStream {
         return true
     }
 
+    // MARK: Without a socket
+
+    /// The descriptor of a caller that does its own I/O; all output then stays in ``unsent``.
+    private static let noSocket: Int32 = -1
+
+    /// Decrypts bytes that the caller has received; nil if the session has failed or ended.
+    ///
+    /// The caller must then send ``takeOutput()``, which has the handshake's replies and alerts.
+    public func decrypt(_ received: [UInt8]) -> [UInt8]? {
+        guard !isOver, !hasEnded else { return nil }
+        // Plaintext is shorter than its records, of which one may have begun in an earlier call.
+        var plain = [UInt8](repeating: 0, count: received.count + TLSWorkspace.recordBytes)
+        let count = received.withUnsafeBytes { input in
+            plain.withUnsafeMutableBytes { room -> Int in
+                guard let base = room.baseAddress, opening == nil || isHandshakeSizeAllowed(input)
+                else { return 0 }
+                return decrypt(input, base, room.count, Self.noSocket)
+            }
+        }
+        return count == 0 || isOver ? nil : Array(plain.prefix(max(count, 0)))
+    }
+
+    /// Returns the records for the caller to send; nil if the session has failed.
+    public func encrypt(_ plain: [UInt8]) -> [UInt8]? {
+        var records = takeOutput()
+        for start in stride(from: 0, to: plain.count, by: TLSWorkspace.recordBytes) {
+            begin(UnsafeRawBufferPointer(start: nil, count: 0))
+            let result = plain[start...].prefix(TLSWorkspace.recordBytes).withUnsafeBytes {
+                kiln_tls_write(session, $0.baseAddress, Int32($0.count))
+            }
+            if result != 1 { recordFailure() }
+            guard !isOver, flush(Self.noSocket, plain: 0) else { return nil }
+            records += takeOutput()
+        }
+        return records
+    }
+
+    /// Removes and returns the encrypted bytes that the caller has yet to send.
+    public func takeOutput() -> [UInt8] {
+        defer { unsent = [] }
+        return unsent
+    }
+
     // MARK: Passing bytes to and from OpenSSL
 
     private func begin(_ input: UnsafeRawBufferPointer) {
@@ -293,7 +336,7 @@ public final class TLSStream {
         let written = Int(pipe.pointee.written)
         guard written > 0 else { return true }
         var sent = 0
-        while sent < written && unsent.isEmpty {
+        while sent < written && unsent.isEmpty && descriptor != Self.noSocket {
             let count = Glibc.send(
                 descriptor, workspace.output + sent, written - sent, Int32(MSG_NOSIGNAL))
             if count >= 0 {

@@ -416,9 +416,29 @@ def test_another_password_ends_the_sessions_of_the_former(tmp_path: Path) -> Non
         ann.close()
 
 
-def test_a_plain_line_beside_a_hash_is_refused(tmp_path: Path) -> None:
+def test_a_user_can_have_two_hashed_passwords(tmp_path: Path) -> None:
+    old, new = hashed("eve", "one", "--prefix", "e"), hashed("eve", "two", "--prefix", "e")
+    file = secret_file(tmp_path / "users", "ann:same\n" + old)
+    with Server("kiln", "-t", "1", "-Y", str(file), login=b"ann same") as server, log_in(server, b"eve one") as first:
+        secret_file(file, "ann:same\n" + old + new)
+        server.process.send_signal(signal.SIGHUP)
+        with server.connect() as ann:
+            wait_until(lambda: "old_password:eve@127.0.0.1" in ann.statistics("security"), "the old login is listed")
+        with log_in(server, b"eve two") as second, log_in(server, b"eve one") as third:
+            for connection in (first, second, third):
+                assert connection.set(b"e", b"v") == b"STORED"
+                assert connection.set(b"other", b"v") != b"STORED"
+            secret_file(file, "ann:same\n" + new)
+            server.process.send_signal(signal.SIGHUP)
+            assert first.read_to_end() == third.read_to_end() == b""
+            assert second.ask_line(b"mn\r\n") == b"MN"
+
+
+def test_a_second_line_with_other_limits_and_a_third_line_are_refused(tmp_path: Path) -> None:
     text = hashed("eve", "one", "--rights", "read")
-    for lines in (text + "eve:two\n", "eve:two\n" + text):
+    others = ["eve:two\n", text, hashed("eve", "two"), hashed("eve", "two", "--rights", "read", "--prefix", "e")]
+    others.append(hashed("eve", "two", "--rights", "read") + hashed("eve", "three", "--rights", "read"))
+    for lines in ["eve:two\n" + text, *(text + other for other in others)]:
         file = secret_file(tmp_path / "users", lines)
         done = subprocess.run([kiln_binary(), "serve", "-p", "0", "-Y", file], capture_output=True, text=True, timeout=20)
         assert done.returncode == 78

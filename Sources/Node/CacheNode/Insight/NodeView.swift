@@ -7,6 +7,7 @@ internal import NodeViews
 internal import Placement
 internal import Primitives
 internal import Synchronization
+public import TLS
 
 /// The answer to a query about a node.
 public enum NodeAnswer: Equatable, Sendable {
@@ -178,6 +179,28 @@ extension NodeView {
     /// True if the admin pages check logins, which they do whenever the node has accounts.
     public var asksForUsers: Bool { shared.accounts != nil }
 
+    /// The forms in which the admin pages may be served on a new connection.
+    public struct Transports: Sendable {
+        /// True if the client may use HTTP.
+        public let allowsPlaintext: Bool
+        /// The certificates for HTTPS; nil if the client may not use it.
+        public let tls: TLSContext?
+    }
+
+    /// Returns the transports for a connection to one of the node's IP addresses.
+    ///
+    /// Without logins, only client certificates can protect an address that is not loopback.
+    public func transports(at address: String?) -> Transports {
+        let isLocal = address.map { PeerAddress(numbers: $0).isOfThisMachine } ?? false
+        let settings = shared.configuration
+        guard !isLocal, !settings.isInsecure, !settings.requiresLogin else {
+            return Transports(allowsPlaintext: true, tls: shared.tls?.context(nil))
+        }
+        // A reload may have dropped the requirement.
+        let isChecked = shared.tls?.settings.clientCheck == .require
+        return Transports(allowsPlaintext: false, tls: isChecked ? shared.tls?.context(nil) : nil)
+    }
+
     /// Checks an HTTP Basic `Authorization` header (RFC 7617).
     ///
     /// - Parameters:
@@ -193,7 +216,11 @@ extension NodeView {
             return then(true)
         }
         guard let (name, password) = Self.credentials(header) else { return then(false) }
-        let mayLook: @Sendable (Account?) -> Void = { account in
+        let mayLook: @Sendable (Account?) -> Void = { [shared] account in
+            if let account, account.hasOldPassword {
+                shared.transition.recordOldPassword(
+                    of: account, from: address ?? "unknown", at: shared.clock.reading.second)
+            }
             then(account?.rights.contains(.stats) ?? false)
         }
         switch accounts.checkQuickly(name, password) {

@@ -13,6 +13,8 @@ struct AccountList: Sendable {
     private let names: [[UInt8]]
     /// True if any account has an scrypt hash, which is slow to check.
     let hasHashes: Bool
+    /// The number of hashes that a refused login takes: two if any user has two passwords.
+    private let hashesPerRefusal: Int
     /// The HMAC key for plain passwords, which stays the same while the node runs.
     let key: [UInt8]
 
@@ -38,14 +40,12 @@ struct AccountList: Sendable {
             let found = try Self.accounts(line, key)
             let isHashed = found.contains { $0.secret.isHash }
             hasHashes = hasHashes || isHashed
-            // As in memcached, a user may have several plain passwords, for rotation. A user with a
-            // hashed password may have only one line, because a second could bypass that line's
-            // restrictions.
-            guard
-                !accounts.contains(where: {
-                    $0.name == found[0].name && (isHashed || $0.secret.isHash)
-                })
-            else { throw line.problem("this user is already listed") }
+            // As in memcached, a user may have any number of plain passwords.
+            if let earlier = accounts.firstIndex(where: {
+                $0.name == found[0].name && (isHashed || $0.secret.isHash)
+            }) {
+                accounts[earlier] = try Self.older(accounts[earlier], than: found[0], line)
+            }
             accounts += found
         }
         guard !accounts.isEmpty else { throw TextProblem(reason: "it lists no users") }
@@ -53,6 +53,26 @@ struct AccountList: Sendable {
         self.accounts = accounts
         names = accounts.map { Self.code($0.name, key) }
         self.hasHashes = hasHashes
+        hashesPerRefusal = accounts.contains(where: \.hasOldPassword) ? 2 : 1
+    }
+
+    /// Returns a user's first account, marked as the old one, if the second may follow it.
+    ///
+    /// Their restrictions must be equal, or one line could bypass those of the other.
+    private static func older(
+        _ first: Account, than second: Account, _ line: TextFile.Line
+    ) throws(TextProblem) -> Account {
+        guard first.secret.isHash, second.secret.isHash, first.secret != second.secret,
+            !first.hasOldPassword, first.isLimited == second.isLimited,
+            first.rights == second.rights, first.prefix == second.prefix
+        else {
+            throw line.problem(
+                "this user is already listed; a user can have two hashed passwords, with the same"
+                    + " rights and prefix")
+        }
+        return Account(
+            name: first.name, secret: first.secret, rights: first.isLimited ? first.rights : nil,
+            prefix: first.prefix, hasOldPassword: true)
     }
 
     /// Parses a line of the accounts file, returning one account per possible reading of its
@@ -160,19 +180,18 @@ struct AccountList: Sendable {
         return found
     }
 
-    /// Returns the user with this name and hashed password, always computing exactly one hash.
+    /// Returns the user with this name and hashed password; all refusals take the same time.
     func slowMatch(_ name: [UInt8], _ password: [UInt8]) -> Account? {
         let nameCode = Self.code(name, key)
-        var found: Account?
-        var hash = PasswordHash.dummy
+        var candidates: [(account: Account?, hash: PasswordHash)] = Array(
+            repeating: (nil, .dummy), count: hashesPerRefusal)
         for (account, own) in zip(accounts, names) {
-            guard case .scrypt(let right) = account.secret else { continue }
+            guard case .scrypt(let hash) = account.secret else { continue }
             if kiln_same_bytes(own, nameCode, 32) == 1 {
-                found = account
-                hash = right
+                candidates[account.hasOldPassword ? 1 : 0] = (account, hash)
             }
         }
-        return hash.matches(password) ? found : nil
+        return candidates.first { $0.hash.matches(password) }?.account
     }
 
     /// Returns the reloaded account with the same name and password as `account`, or nil if none

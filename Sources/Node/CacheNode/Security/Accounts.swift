@@ -88,7 +88,7 @@ final class Accounts: Sendable {
         return list.hasHashes && !isRefused ? .slow : .refused
     }
 
-    /// Runs the slow login check, which hashes the password in about 50 ms.
+    /// Runs the slow login check, which hashes the password once or twice, in 50 ms each.
     func check(_ name: [UInt8], _ password: [UInt8]) -> Account? {
         let (list, version) = state.withLock { ($0.list, $0.version) }
         let account = list.slowMatch(name, password)

@@ -52,7 +52,7 @@ public struct PasswordHash: Equatable, Sendable {
     }
 
     /// Returns true if `password` matches the hash, which takes about 50 ms.
-    func matches(_ password: [UInt8]) -> Bool {
+    public func matches(_ password: [UInt8]) -> Bool {
         let other = Self.hash(password, salt)
         return kiln_same_bytes(other, hash, UInt(hash.count)) == 1
     }

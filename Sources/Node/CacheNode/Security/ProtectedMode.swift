@@ -19,6 +19,7 @@ enum ProtectedMode {
         where !listener.isLocal && !configuration.asksForCertificates(listener) {
             throw refuse(.clients(listener.address), listener)
         }
+        guard configuration.tls?.clientCheck != .require || isInTransition else { return }
         for listener in pages?.listeners ?? [] where !listener.isLocal {
             throw refuse(.pages(listener.address), listener)
         }
@@ -69,7 +70,7 @@ extension NodeConfiguration {
     }
 
     /// True if every client must log in.
-    fileprivate var requiresLogin: Bool { authFile != nil && authMode == .require }
+    var requiresLogin: Bool { authFile != nil && authMode == .require }
 
     /// True if at least one listener requires clients to authenticate.
     var requiresAuthentication: Bool {

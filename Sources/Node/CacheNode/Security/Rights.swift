@@ -70,10 +70,16 @@ final class Account: Sendable {
     let prefix: [UInt8]
     /// True if the user has restrictions; commands of unrestricted users skip the permission check.
     let isLimited: Bool
+    /// True if a later line of the file gives the user a second hashed password.
+    let hasOldPassword: Bool
 
-    init(name: [UInt8], secret: Secret, rights: Rights?, prefix: [UInt8] = []) {
+    init(
+        name: [UInt8], secret: Secret, rights: Rights?, prefix: [UInt8] = [],
+        hasOldPassword: Bool = false
+    ) {
         self.name = name
         self.secret = secret
+        self.hasOldPassword = hasOldPassword
         let hasList = rights != nil
         // By default, a user with a prefix cannot see statistics about other users' keys.
         var rights =

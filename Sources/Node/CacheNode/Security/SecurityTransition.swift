@@ -1,4 +1,5 @@
 // The state of a node whose protections are optional while a running cluster is being secured.
+internal import HotKeys
 internal import Logging
 internal import NodeControl
 internal import NodeTransport
@@ -21,6 +22,7 @@ final class SecurityTransition: Sendable {
         case login = "no_login"
         case tls = "no_tls"
         case peerTLS = "no_peer_tls"
+        case newPassword = "old_password"
     }
 
     /// The number of entries in the list; the one that was seen longest ago makes room.
@@ -78,6 +80,9 @@ final class SecurityTransition: Sendable {
             record(.peerTLS, name ?? connection.pointee.peer.hostText, at: second)
             return tls.allowsPlain
         }
+        if let account = connection.state.access.account, account.hasOldPassword {
+            recordOldPassword(of: account, from: connection.pointee.peer.hostText, at: second)
+        }
         let isAnonymous = connection.state.access.mayLogIn
         guard connection.state.hasSpoken else {
             if isAnonymous && !allowsAnonymous { connection.state.beginLogin(at: second) }
@@ -107,6 +112,11 @@ final class SecurityTransition: Sendable {
             }
             entries[entry] = second
         }
+    }
+
+    /// Records that a client uses the older of its account's two passwords.
+    func recordOldPassword(of account: Account, from host: String, at second: UInt32) {
+        record(.newPassword, "\(percentEncoded(account.name))@\(host)", at: second)
     }
 
     /// Returns true if anything has been recorded in or after this second.
