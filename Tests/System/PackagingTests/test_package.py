@@ -43,6 +43,7 @@ def test_the_package_has_everything_in_debians_places(package: Path, tmp_path: P
         "usr/share/kiln/kiln.conf", "usr/share/kiln/near.conf",
         "usr/bin/kiln", "usr/lib/systemd/system/kiln.service", "usr/lib/sysusers.d/kiln.conf",
         "usr/lib/systemd/system/kiln-near.service", "usr/lib/systemd/system/kiln-near.socket",
+        "usr/lib/systemd/system/kiln-near@.service", "usr/lib/systemd/system/kiln-near@.socket",
         "usr/share/bash-completion/completions/kiln", "usr/share/zsh/vendor-completions/_kiln",
         "usr/share/man/man1/kiln-serve.1.gz", "usr/share/man/man5/kiln.conf.5.gz", "usr/share/doc/kiln/copyright",
         "usr/include/kiln_near.h", "usr/lib/libkilnnear.a", "usr/lib/libkilnnear.so.0", "usr/lib/pkgconfig/kiln-near.pc",
