@@ -34,7 +34,9 @@ struct ServerOption: ParsableArguments {
         _ client: ClientSecurityOptions, for purpose: ServerChoice.Purpose = .changing
     ) throws(ConsoleError) -> ServerTarget {
         guard let text = server ?? ClientVariable.server.value else {
-            return try DefaultServer.address(for: purpose).under(client.withVariables.security)
+            let address = try DefaultServer.address(for: purpose)
+            if case .unix = address { return try address.under(client.withVariables.security) }
+            return try address.under(MachineLogin.completing(client.withVariables).security)
         }
         let choice = try ServerChoice(text)
         guard purpose != .oneNode || choice.servers.count == 1 else {

@@ -1,6 +1,6 @@
 """Machines with the package installed, each in its own namespaces, and an operator's machine that reaches them.
 
-Each has its own /etc, users and processes. The scripts in stand-ins/ replace ssh, scp and systemctl.
+Each has its own /etc, users and processes. The scripts in stand-ins/ replace ssh, scp, sudo and systemctl.
 """
 
 import os
@@ -48,7 +48,9 @@ def install_package(root: Path) -> None:
     for folder in (units, root / "local/bin", root / "etc/kiln", root / "home", root / "log"):
         folder.mkdir(parents=True)
     (root / "local/bin/kiln").touch()
-    shutil.copy(STAND_INS / "systemctl", root / "local/bin")
+    for name in ("systemctl", "sudo"):
+        shutil.copy(STAND_INS / name, root / "local/bin")
+    os.chown(root / "home", 1000, 1000)
     shutil.copy(packaging / "kiln-near.socket", units)
     for name in ("kiln.conf", "near.conf"):
         shutil.copy(packaging / name, root / "etc/kiln")
@@ -56,9 +58,12 @@ def install_package(root: Path) -> None:
     near = (packaging / "kiln-near.service").read_text() + service[service.index("\nUser=") :]
     for name, text in {"kiln.service": service, "kiln-near.service": near}.items():
         (units / name).write_text(text.replace("@PREFIX@", "/usr/local").replace("@SYSCONFDIR@", "/etc"))
+    for kind in ("service", "socket"):
+        template = subprocess.check_output(["sed", "-f", packaging / "instances.sed", units / f"kiln-near.{kind}"])
+        (units / f"kiln-near@.{kind}").write_bytes(template)
     (root / "etc/hosts").write_text(hosts(root.name))
     (root / "etc/nsswitch.conf").write_text("passwd: files\ngroup: files\nhosts: files\n")
-    users = "u root 0\nu www-data 33\n" + (packaging / "kiln.sysusers").read_text()
+    users = "u root 0\nu www-data 33\nu ops 1000\n" + (packaging / "kiln.sysusers").read_text()
     subprocess.run(["systemd-sysusers", "--root", root, "-"], input=users, text=True, capture_output=True, check=True)
 
 

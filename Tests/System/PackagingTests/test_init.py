@@ -30,12 +30,14 @@ def cluster(tmp_path: Path) -> Path:
     return tmp_path / "kiln-cluster"
 
 
-def test_files_are_private_and_machines_get_no_secrets_of_the_administrator(cluster: Path) -> None:
+def test_files_are_private_and_machines_get_only_their_secrets(cluster: Path) -> None:
     for path in [cluster, *cluster.rglob("*")]:
         assert path.stat().st_mode & 0o777 == (0o700 if path.is_dir() or path.name == "install" else 0o600), path
     files = contents(cluster)
-    for secret in ("admin/ca.key", "admin/admin.password", "cache1/node-1.pem"):
+    for secret in ("admin/ca.key", "cache1/node-1.pem"):
         assert [name for name, text in files.items() if files[secret].strip() in text] == [secret]
+    for secret in ("admin/admin.password", "admin/cluster.key"):
+        assert not any(files[secret].strip() in text for text in contents(cluster / "app").values())
 
 
 def test_the_default_backups_are_announced_and_are_those_of_the_manual(tmp_path: Path) -> None:
@@ -50,6 +52,12 @@ def test_the_default_backups_are_announced_and_are_those_of_the_manual(tmp_path:
 def test_each_cluster_has_its_own_secrets(cluster: Path) -> None:
     init(cluster.parent, "cache1 --directory other")
     assert not contents(cluster / "admin").items() & contents(cluster.parent / "other/admin").items()
+
+
+def test_a_new_cluster_saves_its_items_and_says_what_that_takes(tmp_path: Path) -> None:
+    assert "free disk space of its memory size in /var/lib/kiln" in init(tmp_path, "a b")
+    settings = (tmp_path / "kiln-cluster/b/kiln.conf").read_text()
+    assert "data-dir = /var/lib/kiln\nsave-to = /var/lib/kiln/items\nsave-timeout = 30\nkeep-vote = true\n" in settings
 
 
 def test_the_install_scripts_pass_shellcheck(cluster: Path) -> None:
@@ -109,7 +117,8 @@ def test_adding_and_renewing_keep_what_is_there(cluster: Path) -> None:
         init(cluster.parent, arguments)
     after = contents(cluster)
     assert after.pop("admin/cluster.conf").startswith(before.pop("admin/cluster.conf"))
-    assert before.items() < after.items()
+    lists = ("kiln.conf", "near.conf", "env", "written")
+    assert {name: text for name, text in before.items() if not name.endswith(lists)}.items() < after.items()
     assert "memory-limit = 256" in after["cache4/kiln.conf"] and "memory-limit = 512" in after["cache5/kiln.conf"]
     assert "bootstrap-expect" not in after["cache4/kiln.conf"]
 
@@ -144,6 +153,9 @@ def test_adding_and_renewing_keep_what_is_there(cluster: Path) -> None:
         ("--add a --renew", 64, "either"),
         ("--add a --server-list", 64, "keeps the cluster's choices"),
         ("--renew a", 64, "all nodes"),
+        ("--apply --memory 64", 64, "takes only --directory"),
+        ("--apply --new-password app", 64, "either"),
+        ("prometheus --monitoring", 64, "twice"),
         ("--add a", 78, "no cluster in kiln-cluster"),
         ("a --directory ''", 64, "empty"),
         ("a --directory .", 1, "never overwrites"),
@@ -168,7 +180,10 @@ def test_bad_input_writes_nothing(tmp_path: Path, arguments: str, code: int, mes
         ("openssl req -x509 -key admin/ca.key -subj /CN=a -days 9 -out admin/ca.pem", "--renew", 78, "expires within"),
         ("openssl pkey -in cache1/node-1.pem -aes128 -passout pass:word >admin/ca.key", "--renew", 78, "unencrypted"),
         (": >admin/cluster.key", "--add cache4", 78, "empty"),
-        ("echo 'clients = many' >>admin/cluster.conf", "--add cache4", 78, "cluster.conf:8: unknown"),
+        ("sed -i s/near-nodes/many/ admin/cluster.conf", "--add cache4", 78, "cluster.conf:4: unknown"),
+        ("true", "--remove cache9", 64, "one of the cluster's nodes"),
+        ("true", "--remove cache1 --remove cache2 --remove 10.0.0.3", 78, "no nodes"),
+        ("true", "--new-password shop", 64, "no such account"),
         (": >admin/cluster.conf", "--add cache4", 78, "no nodes"),
     ],
 )

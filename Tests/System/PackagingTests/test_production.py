@@ -4,7 +4,6 @@ ReleaseTests/test_systemd.py runs the install scripts under a real systemd.
 """
 
 import re
-import ssl
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -13,10 +12,10 @@ from pymemcache.client.hash import HashClient
 
 from blackbox.servers import REPOSITORY
 from blackbox.waiting import wait_until
-from machines import ADDRESSES, TIMEOUT, Machines, running_machines
+from machines import TIMEOUT, Machines, running_machines
 
 PAGE = (REPOSITORY / "docs/getting-started/production.md").read_text()
-INIT, INIT_TRUSTED, START, START_NEAR, CHECK, ADD, RENEW = re.findall(r"```sh\n(.*?)```", PAGE, re.DOTALL)
+INIT, INIT_TRUSTED, START, START_NEAR, CHECK = re.findall(r"```sh\n(.*?)```", PAGE, re.DOTALL)
 ADMIN = ". kiln-cluster/admin/env; kiln"
 APPLICATION = "KILN_SERVER=/run/kiln/near.sock setpriv --reuid www-data --regid www-data --init-groups kiln"
 
@@ -27,22 +26,21 @@ def machines(tmp_path: Path) -> Iterator[Machines]:
         yield running
 
 
-def wait_for_certificate(machines: Machines, node: str, file: str) -> None:
-    expected = (machines.folder / "kiln-cluster" / node / file).read_text()
-    with machines.network.inside():
-        wait_until(lambda: ssl.get_server_certificate((ADDRESSES[node], 11211)) in expected, file, TIMEOUT)
-
-
 def test_a_session_survives_a_killed_node_in_the_default_setup(machines: Machines) -> None:
     (verdict,) = re.findall(r"`(OK: .*?)`", PAGE)
-    machines.run(INIT + START + START_NEAR)
+    output = machines.run(INIT + START + START_NEAR)
+    assert output.count("waiting for the other founding nodes") >= 2 and "--initgroups" in output
     machines.wait_for(verdict, CHECK)
+    assert machines.run("ls -A", on="cache1") == machines.run("ls -A", on="web1") == ""
+    machines.wait_for(verdict, "ssh -t cache2 sudo kiln status")
+    assert "use sudo" in machines.run("! setpriv --reuid www-data kiln members", on="cache2")
     machines.run("systemctl is-enabled kiln", on="cache1")
     machines.run("systemctl is-enabled kiln-near", on="web1")
     machines.run("test ! -e /etc/kiln/cluster.key", on="web1")
     machines.wait_for("near-cluster", "ls /var/lib/kiln", on="web1")
     machines.wait_for("it requires a login", "kiln get a --ca-file /etc/kiln/ca.pem", on="cache1")
     assert machines.run("cd /etc/kiln; stat -c %U:%a cluster.key users node.pem", on="cache1") == "kiln:600\n" * 3
+    assert machines.run("stat -c %U:%a /etc/kiln/admin.password", on="cache1") == "root:600\n"
 
     machines.wait_for('"remaining_share":0,', f"{ADMIN} rebalance -o json")
     machines.wait_for("succeeded", f"{APPLICATION} set memc.sess.key.1 logged-in && echo succeeded", on="web1")
@@ -57,21 +55,6 @@ def test_a_session_survives_a_killed_node_in_the_default_setup(machines: Machine
     machines.wait_for(verdict, CHECK)
 
 
-def test_adding_a_node_and_renewing_the_certificates(machines: Machines) -> None:
-    machines.run(INIT + START + ADD)
-    machines.wait_for("OK: All 4 nodes are serving.", CHECK)
-    wait_for_certificate(machines, "cache1", "node-1.pem")
-    machines.run("echo 'conn-limit = 500' >>/etc/kiln/kiln.conf", on="cache1")
-    state = "cat /run/kiln.pid /etc/kiln/kiln.conf"
-    before = machines.run(state, on="cache1")
-
-    machines.run(RENEW)
-    for node in ("cache1", "cache2", "cache3", "cache4"):
-        wait_for_certificate(machines, node, "node-2.pem")
-        machines.wait_for("OK: All 4 nodes are serving.", f"{ADMIN} status --server {node}")
-    assert machines.run(state, on="cache1") == before
-
-
 def test_a_server_list_on_a_trusted_network(machines: Machines) -> None:
     (servers,) = re.findall(r"in the same order: `(.*?)`", PAGE)
     assert servers in machines.run(INIT_TRUSTED + START)
@@ -84,7 +67,7 @@ def test_a_server_list_on_a_trusted_network(machines: Machines) -> None:
         wait_until(lambda: not client.set_many(items) and client.get_many(items) == items, "all are stored", TIMEOUT)
         client.close()
     assert "0.0.0.0:11211" not in machines.run("ss -ltn", on="cache1")
-    machines.run(ADD)
+    machines.run(machines.run("kiln init --add cache4=10.0.0.4 | grep scp"))
     machines.wait_for("OK: All 4 nodes are serving.", CHECK)
 
 
@@ -116,15 +99,20 @@ def test_install_replaces_files_only_if_asked(machines: Machines) -> None:
     assert "node.pem is missing" in refusal("cp -r cache1 part; rm part/node-1.pem; part/install")
     assert "does not work on cache1" in refusal("kiln init cache2=10.0.0.2; kiln-cluster/cache2/install")
     assert "as root" in refusal("cp -r cache1 /run/c; chown -R www-data /run/c; setpriv --reuid 33 /run/c/install")
+    assert "original folder" in refusal("kiln init cache1 --directory own; own/cache1/install --delete-folder")
     machines.run("echo 'conn-limit = 500' >>/etc/kiln/kiln.conf", on="cache1")
     assert "--replace" in refusal("cache1/install")
 
     machines.run("cache1/install --replace; grep 'conn-limit = 500' /etc/kiln/kiln.conf.~1~", on="cache1")
-    machines.wait_for("healthy and serving", "kiln health", on="cache1")
-    first = machines.run("cat /run/kiln.pid", on="cache1")
-    assert machines.run("cache1/install >/dev/null; cat /run/kiln.pid", on="cache1") == first
-    machines.run("echo 'conn-limit = 600' >>cache1/kiln.conf; cache1/install --replace", on="cache1")
-    assert machines.run("cat /run/kiln.pid", on="cache1") != first
+    assert machines.run("cache1/install", on="cache1").startswith("kiln is running")
+    assert "/etc/kiln/cluster.key /etc/kiln/ca.pem." in refusal("own/cache1/install")
+
+    machines.run("KILN_PASSWORD=secret kiln auth hash shop >>/etc/kiln/users", on="cache1")
+    message = refusal("echo 'threads = 3' >>cache1/kiln.conf; cache1/install")
+    assert "another setup: /etc/kiln/users." in message and "and /etc/kiln/kiln.conf." in message
+    output = machines.run("touch cache1/notes; cache1/install --replace --delete-folder; ls cache1", on="cache1")
+    assert re.findall(r"Replacing /etc/kiln/(\S+)\.", output) == ["kiln.conf", "users"]
+    assert output.endswith("kiln has restarted on cache1, and starts at boot. It has stored a key.\nnotes\n")
 
 
 def test_install_fails_if_the_near_node_cannot_store_a_key(machines: Machines) -> None:

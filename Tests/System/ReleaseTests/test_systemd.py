@@ -156,10 +156,14 @@ eventually days_left 364
 [[ $(pid kiln) == "$first" ]]
 eventually admin get item
 
-echo 'conn-limit = 500' >>kiln-cluster/cache1/kiln.conf
-kiln-cluster/cache1/install --replace
+printf '%s\n' 'threads = 3' 'account = shop prefix=shop:' >>kiln-cluster/admin/cluster.conf
+kiln init --apply
+kiln-cluster/cache1/install
 [[ $(pid kiln) != "$first" ]]
 eventually admin get item
+kiln-cluster/shop/install www-data
+[[ $(stat -c %G /run/kiln/near-shop.sock) == kiln-near-shop ]]
+application get item
 """
 
 

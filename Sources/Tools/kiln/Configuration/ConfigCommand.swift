@@ -89,7 +89,7 @@ struct ConfigCommand: ParsableCommand {
         }
 
         /// Returns the configuration, with the defaults of `kiln near` if the file is for that.
-        private static func node(of settings: ServeSettings) throws -> NodeConfiguration {
+        static func node(of settings: ServeSettings) throws -> NodeConfiguration {
             guard settings.settings["servers"] != nil else {
                 return try settings.nodeConfiguration(cores: ServeStart.cores)
             }

@@ -46,6 +46,14 @@ struct ConfigurationFile {
         read(text)
     }
 
+    /// Parses `lines` as the content of `path`.
+    init(path: String, lines: [String]) {
+        self.path = path
+        do throws(TextProblem) {
+            read(try TextFile(Array(lines.joined(separator: "\n").utf8)))
+        } catch { problems.append(ConfigurationProblem(place: path, text: error.reason)) }
+    }
+
     private mutating func read(_ text: TextFile) {
         let lines = text.lines.filter {
             !$0.trimmed.isEmpty && $0.trimmed.first != UInt8(ascii: "#")

@@ -181,9 +181,7 @@ struct ServeSettings {
     private mutating func set(
         _ option: ServeOption, _ value: String, _ source: Source
     ) -> String? {
-        let values =
-            option.kind == .list
-            ? value.split(whereSeparator: \.isWhitespace).map(String.init) : [value]
+        let values = Self.values(of: option, in: value)
         let setting = Setting(option: option, values: values, source: source)
         if let complaint = Self.complaint(about: setting) { return complaint }
         if settings[option.name] == nil {
@@ -195,6 +193,16 @@ struct ServeSettings {
     }
 
     // MARK: Values
+
+    /// Returns the command line that is equivalent to a line of a file.
+    static func arguments(of option: ServeOption, value: String) -> [String] {
+        arguments(
+            Setting(option: option, values: values(of: option, in: value), source: .commandLine))
+    }
+
+    private static func values(of option: ServeOption, in text: String) -> [String] {
+        option.kind == .list ? text.split(whereSeparator: \.isWhitespace).map(String.init) : [text]
+    }
 
     /// Returns the error message for one setting, with its name and value; nil if it is valid.
     private static func complaint(about setting: Setting) -> String? {
@@ -300,7 +308,8 @@ struct ServeSettings {
         }
     }
 
-    private static func boolean(_ values: [String]) -> Bool? {
+    /// Returns the value of a flag; nil if it is neither true nor false.
+    static func boolean(_ values: [String]) -> Bool? {
         switch values.first?.lowercased() {
         case "true", "yes", "on", "1": true
         case "false", "no", "off", "0": false

@@ -5,6 +5,12 @@ import Glibc
 ///
 /// Clients trust the authority and not each node, so new nodes and renewals do not affect them.
 struct CertificateAuthority {
+    /// The end of a connection that may use a certificate.
+    enum Role: String {
+        case server = "serverAuth"
+        case client = "clientAuth"
+    }
+
     /// The validity of a node's certificate, in days.
     static let nodeDays = 365
     /// The validity of the authority, in days; it is long because a new one changes every client.
@@ -59,17 +65,28 @@ struct CertificateAuthority {
     ///
     /// One file for both can be replaced atomically.
     func issue(for hosts: [HostName]) throws(InitError) -> String {
-        let nodeKey = try Self.newKey()
-        let issued = try Self.newCertificate("Kiln node", for: nodeKey, days: Self.nodeDays)
         let names = hosts.map(\.alternativeName) + ["DNS:localhost", "IP:127.0.0.1"]
+        return try issue("Kiln node", names: names, to: .server, days: Self.nodeDays)
+    }
+
+    /// Returns a certificate and its key for one name, which lasts as long as a new authority.
+    func issueLasting(for name: String, to role: Role) throws(InitError) -> String {
+        try issue(name, names: ["DNS:\(name)"], to: role, days: Self.authorityDays)
+    }
+
+    private func issue(
+        _ subject: String, names: [String], to role: Role, days: Int
+    ) throws(InitError) -> String {
+        let ownKey = try Self.newKey()
+        let issued = try Self.newCertificate(subject, for: ownKey, days: days)
         try sign(
             issued,
             extensions: [
                 "basicConstraints": "critical,CA:FALSE", "keyUsage": "critical,digitalSignature",
-                "extendedKeyUsage": "serverAuth", "subjectKeyIdentifier": "hash",
+                "extendedKeyUsage": role.rawValue, "subjectKeyIdentifier": "hash",
                 "authorityKeyIdentifier": "keyid", "subjectAltName": names.joined(separator: ","),
             ])
-        return try Self.text(certificate: issued) + Self.text(key: nodeKey)
+        return try Self.text(certificate: issued) + Self.text(key: ownKey)
     }
 
     private static func newKey() throws(InitError) -> Object {

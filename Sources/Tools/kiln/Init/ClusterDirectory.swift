@@ -1,121 +1,237 @@
+import CacheNode
 import Glibc
 import ToolClient
 
-/// The output of `kiln init`: a folder for each node, for applications and for the administrator.
+/// The output of `kiln init`: a folder for each node, each application and the administrator.
 struct ClusterDirectory {
+    /// The result of rewriting the folders.
+    struct Changes {
+        /// The effect of each folder on its machines, by the folder's name.
+        var needs: [String: FolderUpdate.Need] = [:]
+        /// The folders of the nodes that the description no longer has.
+        var removedNodes: [String] = []
+        /// The paths that have been moved to ``atticPath``.
+        var retired: [String] = []
+        /// The settings of the whole cluster before the change.
+        var clusterSettings: [Setting] = []
+    }
+
     static let adminFolder = "admin"
-    static let appFolder = "app"
 
     let path: String
 
     var adminPath: String { "\(path)/\(Self.adminFolder)" }
-    var appPath: String { "\(path)/\(Self.appFolder)" }
-    private var recordPath: String { "\(adminPath)/cluster.conf" }
+    var descriptionPath: String { "\(adminPath)/\(ClusterDescription.fileName)" }
+    var usersPath: String { "\(adminPath)/\(AccountsFile.fileName)" }
+    /// The place of the files that are no longer needed, since `kiln init` deletes nothing.
+    var atticPath: String { "\(adminPath)/previous" }
+    private var recordPath: String { "\(adminPath)/\(WriteRecord.fileName)" }
+
+    /// True for a directory of 0.4.0, whose folders do not follow from its description.
+    var needsConversion: Bool { !ClusterSecrets.exists(recordPath) }
 
     /// Returns the path of a node's folder.
     func folder(of node: PlannedNode) -> String { "\(path)/\(node.name.text)" }
 
+    /// Returns the description of the cluster that was created here.
+    func readDescription() throws(InitError) -> ClusterDescription {
+        guard ClusterSecrets.exists(descriptionPath) else { throw .noCluster(directory: path) }
+        return try ClusterDescription(path: descriptionPath)
+    }
+
     /// Writes the directory of a new cluster.
     func create(_ plan: ClusterPlan) throws(InitError) {
-        let secrets = try ClusterSecrets(for: plan)
+        let founders = Founders(names: plan.nodes.map(\.name.text), count: plan.nodes.count)
+        let description = ClusterDescription(plan, path: descriptionPath)
+        let files = try ClusterSecrets.first(for: plan) + [description.file]
         try FileBatch.run { batch throws(InitError) in
             try batch.create(folder: path)
-            try batch.create(folder: adminPath, with: secrets.allFiles())
-            try batch.create(NewFile("cluster.conf", lines: plan.record), in: adminPath)
-            try batch.create(environment(plan), in: adminPath)
-            for node in plan.nodes {
-                let files = try Self.files(of: node, plan, secrets, isFounder: true)
-                try batch.create(folder: folder(of: node), with: files)
+            try batch.create(folder: adminPath, with: files)
+            _ = try rewrite(plan, WriteRecord(founders: founders), AccountsFile(), nil, &batch)
+        }
+    }
+
+    /// Rewrites the folders from a description, and saves that if a command has edited it.
+    func apply(
+        _ description: ClusterDescription, isEdited: Bool, step: ClusterSecrets.PasswordStep?
+    ) throws(InitError) -> Changes {
+        let (plan, record) = (try description.plan(), try WriteRecord(path: recordPath))
+        guard plan.isTrusted == (record.digests["admin/users"] == nil) else {
+            throw .badFile(
+                path: descriptionPath,
+                reason: "trusted-network cannot be changed; see docs/operating/securing.md")
+        }
+        var changes = Changes()
+        try FileBatch.run { batch throws(InitError) in
+            if isEdited { try batch.replace(description.file, in: adminPath) }
+            changes = try rewrite(plan, record, accounts(of: plan), step, &batch)
+        }
+        return changes
+    }
+
+    /// Gives a directory of 0.4.0 its description, and keeps a copy of what that replaces.
+    func convert(_ conversion: Conversion) throws(InitError) -> Changes {
+        let description = ClusterDescription(conversion.plan, path: descriptionPath)
+        let (plan, record) = (conversion.plan, try conversion.record())
+        var changes = Changes()
+        try FileBatch.run { batch throws(InitError) in
+            for file in ["admin/cluster.conf"] + conversion.replacedPaths {
+                let copy = NewFile(
+                    try nameInAttic(for: file, &batch),
+                    try ClusterSecrets.text(at: "\(path)/\(file)"))
+                try batch.create(copy, in: atticPath)
             }
-            let files =
-                plan.clients == .nearNodes
-                ? try Self.nearNodeFiles(plan, secrets) : try secrets.clientFiles()
-            if !files.isEmpty { try batch.create(folder: appPath, with: files) }
+            try batch.replace(description.file, in: adminPath)
+            changes = try rewrite(plan, record, accounts(of: plan), nil, &batch)
         }
+        return changes
     }
 
-    /// Returns the plan of the cluster that was created here.
-    func readPlan() throws(InitError) -> ClusterPlan {
-        guard access(recordPath, F_OK) == 0 || errno == EACCES else {
-            throw .noCluster(directory: path)
-        }
-        return try ClusterPlan(recordAt: recordPath)
-    }
-
-    /// Writes the folders of new nodes, which `plan` already includes.
-    func add(_ nodes: [PlannedNode], _ plan: ClusterPlan) throws(InitError) {
-        let secrets = try ClusterSecrets(for: plan, from: adminPath)
+    /// Adds nodes to a directory of 0.4.0 without touching its other folders.
+    func add(
+        _ nodes: [PlannedNode], unconverted plan: ClusterPlan, _ description: ClusterDescription
+    ) throws(InitError) {
+        let secrets = ClusterSecrets(folder: adminPath)
+        let contents = FolderContents(
+            plan: plan, founders: Founders(), secrets: secrets,
+            users: plan.isTrusted ? nil : try secrets.file(AccountsFile.fileName))
         try FileBatch.run { batch throws(InitError) in
             for node in nodes {
-                let files = try Self.files(of: node, plan, secrets, isFounder: false)
-                try batch.create(folder: folder(of: node), with: files)
+                try batch.create(folder: folder(of: node), with: contents.folder(of: node).files)
+                if !plan.isTrusted { try addCertificate(for: node, plan, &batch) }
             }
-            try batch.append(ClusterPlan.record(of: nodes), to: recordPath)
+            try batch.replace(description.file, in: adminPath)
         }
     }
 
-    /// Adds a certificate with the next number to each node's folder.
+    /// Adds a new certificate to each node's folder.
     func renew(_ plan: ClusterPlan) throws(InitError) {
-        let authority = try CertificateAuthority(folder: adminPath)
         try FileBatch.run { batch throws(InitError) in
-            for node in plan.nodes {
-                let number = try lastCertificateNumber(of: node) + 1
-                let text = try authority.issue(for: node.names + plan.balancers)
-                try batch.create(NewFile("node-\(number).pem", text), in: folder(of: node))
-            }
+            for node in plan.nodes { try addCertificate(for: node, plan, &batch) }
         }
     }
 
-    // MARK: The folders' contents
+    // MARK: Rewriting
 
-    private static func files(
-        of node: PlannedNode, _ plan: ClusterPlan, _ secrets: ClusterSecrets, isFounder: Bool
-    ) throws(InitError) -> [NewFile] {
-        var files = [NewFile("kiln.conf", lines: plan.settings(of: node, isFounder: isFounder))]
-        files += try secrets.nodeFiles()
-        guard let authority = secrets.access?.authority else {
-            return files + [InstallScript.forCacheNode(installing: files.map(\.name))]
-        }
-        return files + [
-            NewFile("node-1.pem", try authority.issue(for: node.names + plan.balancers)),
-            InstallScript.forCacheNode(installing: files.map(\.name) + ["node.pem"]),
-        ]
+    private func accounts(of plan: ClusterPlan) throws(InitError) -> AccountsFile {
+        plan.isTrusted ? AccountsFile() : try AccountsFile(path: usersPath)
     }
 
-    /// Returns the folder for application machines with a near node, which is the same for all.
-    private static func nearNodeFiles(_ plan: ClusterPlan, _ secrets: ClusterSecrets)
-        throws(InitError) -> [NewFile]
-    {
-        let settings = [
-            "# Written by `kiln init`; see kiln-near(1).", "servers = \(plan.hostList)",
-            ClusterPlan.interruptionWait,
-        ]
-        let login = [
-            "account = app", "password-file = /etc/kiln/app.password", "ca-file = /etc/kiln/ca.pem",
-        ]
-        let files =
-            try [NewFile("near.conf", lines: settings + (plan.isTrusted ? [] : login))]
-            + secrets.clientFiles()
-        return files + [InstallScript.forNearNode(installing: files.map(\.name))]
+    private func rewrite(
+        _ plan: ClusterPlan, _ record: WriteRecord, _ known: AccountsFile,
+        _ step: ClusterSecrets.PasswordStep?, _ batch: inout FileBatch
+    ) throws(InitError) -> Changes {
+        var next = WriteRecord(founders: record.founders, clusterSettings: plan.clusterSettings)
+        next.founders.names.removeAll { name in !plan.nodes.contains { $0.name.text == name } }
+        let contents = try contents(plan, next.founders, known, step)
+        let updates = try contents.all().map { folder throws(InitError) in
+            try FolderUpdate(folder, at: "\(path)/\(folder.name)", record)
+        }
+        // The check is slow, and a new or converted cluster's settings have had theirs.
+        if !needsConversion, updates.contains(where: \.hasNewSettings) {
+            try plan.checkSettings(next.founders, path: descriptionPath)
+        }
+        let edits = updates.flatMap(\.edits)
+        guard edits.isEmpty else { throw .editedByHand(edits) }
+
+        var changes = Changes(clusterSettings: record.clusterSettings)
+        for file in contents.secrets.unwritten { try batch.replace(file, in: adminPath) }
+        for var update in updates {
+            try write(&update, plan, record, &next, &batch)
+            changes.needs[update.folder.name] = update.need
+        }
+        changes.removedNodes = record.folders.subtracting(next.folders).sorted().filter {
+            record.digests["\($0)/kiln.conf"] != nil
+        }
+        changes.retired = obsoletePaths(record, next, known.accounts, plan)
+        for old in changes.retired {
+            let name = try nameInAttic(for: old, &batch)
+            batch.move("\(path)/\(old)", to: "\(atticPath)/\(name)")
+        }
+        let isSame = !needsConversion && record.file.text == next.file.text
+        if !isSame { try batch.replace(next.file, in: adminPath) }
+        return changes
     }
 
-    /// Returns the shell variables with which the other commands reach the cluster.
-    private func environment(_ plan: ClusterPlan) throws(InitError) -> NewFile {
-        guard let absolute = realpath(adminPath, nil) else {
-            throw .cannotWrite(path: adminPath, code: errno)
+    private func contents(
+        _ plan: ClusterPlan, _ founders: Founders, _ known: AccountsFile,
+        _ step: ClusterSecrets.PasswordStep?
+    ) throws(InitError) -> FolderContents {
+        var secrets = ClusterSecrets(folder: adminPath)
+        if plan.isMonitored, !plan.nearNodes.isEmpty { try secrets.provideMetricsCertificates() }
+        guard !plan.isTrusted else {
+            return FolderContents(plan: plan, founders: founders, secrets: secrets, users: nil)
         }
-        defer { free(absolute) }
-        let folder = NextSteps.quoted(String(cString: absolute))
-        let lines = [
-            "# Load this file with `.` to point the kiln command at this cluster.",
-            "export KILN_SERVER='\(plan.nodes[0].host.bracketed):11211'",
-        ]
-        let login = [
-            "export KILN_CLIENT_USER=admin", "export KILN_CLIENT_CA_FILE=\(folder)/ca.pem",
-            "export KILN_PASSWORD=\"$(cat \(folder)/admin.password)\"",
-        ]
-        let noLogin = ["unset KILN_CLIENT_USER KILN_CLIENT_CA_FILE KILN_PASSWORD"]
-        return NewFile("env", lines: lines + (plan.isTrusted ? noLogin : login))
+        let needed: Rights = [.admin, .stats, .write]
+        guard plan.accounts.contains(where: { $0.name == "admin" && $0.has(needed) }) else {
+            throw .badFile(path: descriptionPath, reason: "it needs the line `account = admin all`")
+        }
+        let users = try secrets.provideAccounts(plan.accounts, known: known, step: step)
+        return FolderContents(plan: plan, founders: founders, secrets: secrets, users: users)
+    }
+
+    private func write(
+        _ update: inout FolderUpdate, _ plan: ClusterPlan, _ record: WriteRecord,
+        _ next: inout WriteRecord, _ batch: inout FileBatch
+    ) throws(InitError) {
+        let name = update.folder.name
+        let place = "\(path)/\(name)"
+        if name != Self.adminFolder, update.need == .start || !ClusterSecrets.exists(place) {
+            try batch.create(folder: place)
+        }
+        for file in update.outdated { try batch.replace(file, in: place) }
+        for file in update.folder.files {
+            next.digests["\(name)/\(file.name)"] = WriteRecord.digest(of: file.text)
+        }
+        guard !plan.isTrusted, let node = plan.nodes.first(where: { $0.name.text == name }) else {
+            return
+        }
+        next.certificateNames[name] = Self.certificateNames(of: node, plan)
+        let isCurrent = next.certificateNames[name] == record.certificateNames[name]
+        if isCurrent, try lastCertificateNumber(of: node) > 0 { return }
+        try addCertificate(for: node, plan, &batch)
+        update.addCertificate()
+    }
+
+    /// Returns the folders, files and passwords that the description no longer calls for.
+    private func obsoletePaths(
+        _ record: WriteRecord, _ next: WriteRecord, _ accounts: [PlannedAccount],
+        _ plan: ClusterPlan
+    ) -> [String] {
+        let folders = record.folders.subtracting(next.folders).sorted()
+        let files = record.digests.keys.sorted().filter { file in
+            next.digests[file] == nil && !folders.contains { file.hasPrefix("\($0)/") }
+        }
+        let passwords = accounts.filter { old in !plan.accounts.contains { $0.name == old.name } }
+            .map { "\(Self.adminFolder)/\($0.passwordFile)" }
+        return (folders + files + passwords).filter { ClusterSecrets.exists("\(path)/\($0)") }
+    }
+
+    /// Returns a name that is unused in ``atticPath``, for a file or folder of the directory.
+    private func nameInAttic(
+        for file: String, _ batch: inout FileBatch
+    ) throws(InitError) -> String {
+        if !ClusterSecrets.exists(atticPath) { try batch.create(folder: atticPath) }
+        let stem = file.split(separator: "/").joined(separator: "-")
+        var number = 1
+        while access("\(atticPath)/\(stem).\(number)", F_OK) == 0 { number += 1 }
+        return "\(stem).\(number)"
+    }
+
+    // MARK: Certificates
+
+    /// Returns the names in a node's certificate as one text.
+    static func certificateNames(of node: PlannedNode, _ plan: ClusterPlan) -> String {
+        (node.names + plan.certificateNames).map(\.text).joined(separator: " ")
+    }
+
+    private func addCertificate(
+        for node: PlannedNode, _ plan: ClusterPlan, _ batch: inout FileBatch
+    ) throws(InitError) {
+        let authority = try CertificateAuthority(folder: adminPath)
+        let number = try lastCertificateNumber(of: node) + 1
+        let text = try authority.issue(for: node.names + plan.certificateNames)
+        try batch.create(NewFile("node-\(number).pem", text), in: folder(of: node))
     }
 
     /// Returns the highest N of the files node-N.pem in a node's folder, or 0.
@@ -124,7 +240,7 @@ struct ClusterDirectory {
             let reason = systemText(errno)
             throw .badFile(
                 path: folder(of: node),
-                reason: "\(reason); if the node is gone, delete its line in \(recordPath)")
+                reason: "\(reason); if the node is gone, delete its line in \(descriptionPath)")
         }
         defer { closedir(listing) }
         var last = 0

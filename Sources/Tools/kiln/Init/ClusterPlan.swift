@@ -1,12 +1,26 @@
 import CacheNode
 
-/// The choices made with `kiln init`, and the node settings that follow from them.
+/// A cluster as its description gives it: the machines, the accounts and the settings.
 struct ClusterPlan {
     /// The way in which applications reach the cluster.
     enum Clients: String {
         case nearNodes = "near-nodes"
         case serverList = "server-list"
         case balancer
+    }
+
+    /// The machines to which a setting applies.
+    enum Scope: Hashable {
+        case nodes
+        case nearNodes
+        /// One node, or the near nodes of one account.
+        case folder(String)
+    }
+
+    /// An application machine, with the accounts of its near nodes.
+    struct WebServer {
+        let host: HostName
+        let accounts: [String]
     }
 
     /// The largest number that `--bootstrap-expect` accepts.
@@ -16,35 +30,95 @@ struct ClusterPlan {
 
     var nodes: [PlannedNode] = []
     var clients = Clients.nearNodes
-    /// The balancer's names, for which every node's certificate is also valid.
-    var balancers: [HostName] = []
+    /// Further names, such as a balancer's, for which every node's certificate is valid.
+    var certificateNames: [HostName] = []
     /// True if clients use neither a login nor TLS.
     var isTrusted = false
-    var mebibytes = defaultMebibytes
-    /// The backed-up prefixes, which only the founding nodes need.
-    var backups: [[UInt8]] = []
-    /// True if `kiln init` has chosen these prefixes, and not the user.
-    var hasDefaultBackups = false
+    var isMonitored = false
+    var listedAccounts: [PlannedAccount] = []
+    var webServers: [WebServer] = []
+    var settings: [Scope: [Setting]] = [:]
 
-    /// Checks that the nodes can form one cluster.
+    /// The settings that the description of a new cluster starts with.
+    ///
+    /// A converted cluster keeps its behaviour, and is only told of them.
+    var recommendedSettings: [Scope: [Setting]] {
+        var settings: [Scope: [Setting]] = [
+            .nodes: [
+                Setting("save-to", "/var/lib/kiln/items"),
+                Setting("save-timeout", "\(saveSeconds)"), Setting("keep-vote", "true"),
+            ]
+        ]
+        if clients == .serverList {
+            let reason = "with save-to alone, these clients could read stale values"
+            settings[.nodes]?.append(Setting("after-outage", "auto", comment: reason))
+        }
+        // This is for the nodes that forward most requests; many clients time out after 1 s.
+        let wait = Setting("interruption-wait", "900", comment: "ms; below the clients' timeout")
+        if clients == .nearNodes { settings[.nearNodes] = [wait] }
+        if clients == .balancer { settings[.nodes]?.append(wait) }
+        return settings
+    }
+
+    /// The time in which a disk that writes 50 MiB a second saves a full node.
+    private var saveSeconds: Int {
+        let limit = settings[.nodes]?.values(of: "memory-limit").last
+        let bytes = limit.flatMap { Mebibytes(argument: $0) }?.bytes ?? Self.defaultMebibytes << 20
+        return min(10 + (bytes >> 20) / 50, NodeConfiguration.saveRange.upperBound)
+    }
+
+    /// All scopes that settings can have, from the widest.
+    var scopes: [Scope] {
+        let folders = nodes.map(\.name.text) + applications.map(\.name)
+        return [.nodes, .nearNodes] + folders.map { .folder($0) }
+    }
+
+    /// The listed accounts, and the one for Prometheus.
+    var accounts: [PlannedAccount] {
+        let isListed = listedAccounts.contains { $0.name == PlannedAccount.metrics.name }
+        return listedAccounts + (isMonitored && !isTrusted && !isListed ? [.metrics] : [])
+    }
+
+    /// The accounts that get a folder; on a trusted network, `app` is only the folder's name.
+    var applications: [PlannedAccount] {
+        let own = [PlannedAccount.admin.name, PlannedAccount.metrics.name]
+        return isTrusted ? [.app] : listedAccounts.filter { !own.contains($0.name) }
+    }
+
+    /// The near nodes of the applications that can use one.
+    var nearNodes: [PlannedNearNode] {
+        guard clients == .nearNodes else { return [] }
+        return applications.filter { $0.has([.near, .write]) }.enumerated().map {
+            PlannedNearNode(account: $0.element, number: $0.offset)
+        }
+    }
+
+    /// Checks that the nodes can form one cluster, and that each folder has its own name.
     func validate() throws(InvalidValue) {
         guard !nodes.isEmpty else { throw InvalidValue("the cluster has no nodes") }
+        let names =
+            nodes.flatMap(\.names).map(\.text) + listedAccounts.map(\.name)
+            + (isMonitored ? [ScrapeConfiguration.folder] : [])
         var seen: Set<String> = []
-        for name in nodes.flatMap(\.names) where !seen.insert(name.text.lowercased()).inserted {
-            throw InvalidValue("\(name.text) would be in the cluster twice")
+        for name in names where !seen.insert(name.lowercased()).inserted {
+            throw InvalidValue("\(name) would be in the cluster twice")
         }
         guard Set(nodes.map { $0.host.kind == .ipv6 }).count == 1 else {
             throw InvalidValue("give an IPv6 address for all nodes or for none")
         }
-        if isTrusted, let node = nodes.first(where: { $0.host.kind == .name }) {
+        guard isTrusted else { return }
+        if let node = nodes.first(where: { $0.host.kind == .name }) {
             throw InvalidValue(
                 "a node without passwords must listen only on the trusted network: give its"
                     + " address there, as in \(node.name.text)=10.0.0.1")
         }
+        guard listedAccounts.isEmpty else {
+            throw InvalidValue("a cluster on a trusted network has no accounts")
+        }
     }
 
-    /// Parses a memory size for each node, and returns it in MiB.
-    static func mebibytes(_ text: String) throws(InvalidValue) -> Int {
+    /// Parses a memory size for each node, and returns its setting.
+    static func memoryLimit(_ text: String) throws(InvalidValue) -> Setting {
         // A node needs twice the size of the largest item, which is 1 MiB by default.
         let range = 2...NodeConfiguration.memoryRangeBytes.upperBound >> 20
         guard let size = Mebibytes(argument: text), range.contains(size.bytes >> 20) else {
@@ -52,115 +126,16 @@ struct ClusterPlan {
                 "the memory must be a number of MiB from \(range.lowerBound) through"
                     + " \(range.upperBound), such as 4096 for 4 GiB")
         }
-        return size.bytes >> 20
+        return Setting("memory-limit", "\(size.bytes >> 20)")
     }
 
-    // MARK: Settings
-
-    /// All nodes, as the value of `join`.
-    var hostList: String { nodes.map(\.host.bracketed).joined(separator: ",") }
-
-    /// Returns the lines of a node's kiln.conf.
-    ///
-    /// A node that is added later is no founder, so that it can never create a second cluster.
-    func settings(of node: PlannedNode, isFounder: Bool) -> [String] {
-        var lines = [
-            "# Written by `kiln init`; see kiln.conf(5).", "node-name = \(node.name.text)",
-            "memory-limit = \(mebibytes)", "memory-file = systemd", "data-dir = /var/lib/kiln",
-            "save-to = /var/lib/kiln/items", "save-timeout = \(saveSeconds)", "keep-vote = true",
-            "",
-        ]
-        lines += addresses(of: node)
-        lines += ["join = \(hostList)", "cluster-key-file = /etc/kiln/cluster.key"]
-        lines +=
-            isTrusted
-            ? ["insecure = true    # clients need no login"]
-            : ["auth-file = /etc/kiln/users", "tls-cert = /etc/kiln/node.pem"]
-        if clients == .balancer { lines.append(Self.interruptionWait) }
-        // `save-to` alone would mean `keep`, with which such clients can read stale values.
-        if clients == .serverList { lines.append("after-outage = auto") }
-        return isFounder ? lines + foundingSettings : lines
-    }
-
-    /// The time in which a disk that writes 50 MiB a second saves a full node.
-    private var saveSeconds: Int {
-        min(10 + mebibytes / 50, NodeConfiguration.saveRange.upperBound)
-    }
-
-    /// The setting of the nodes that forward most requests; many clients time out after 1 s.
-    static let interruptionWait = "interruption-wait = 900    # ms; below the clients' timeout"
-
-    private func addresses(of node: PlannedNode) -> [String] {
-        // A node cannot listen on its name, which Debian resolves to 127.0.1.1 on its own machine.
-        let hasAddress = node.host.kind != .name
-        let address = hasAddress ? node.host.bracketed : "0.0.0.0"
-        let lines =
-            hasAddress
-            ? ["listen = \(address),127.0.0.1"]
-            : ["listen = \(address)", "advertise = \(node.host.text)"]
-        guard clients == .balancer else { return lines }
-        return lines + ["http-listen = \(address):31211    # for the balancer's health checks"]
-    }
-
-    private var foundingSettings: [String] {
-        var lines = [
-            "", "# These apply only when the cluster is created.",
-            "bootstrap-expect = \(nodes.count)",
-        ]
-        if clients != .serverList {
-            lines.append("after-outage = keep    # no client has a server list")
+    /// Returns the setting that backs up the keys with a prefix.
+    static func backup(of prefix: [UInt8]) -> Setting {
+        // A byte is percent-encoded if it could have a meaning in a settings file.
+        let escaped = prefix.map { byte -> String in
+            let isPlain = (0x21...0x7E).contains(byte) && !"%*#,'\"".utf8.contains(byte)
+            return isPlain ? String(Unicode.Scalar(byte)) : "%" + ClusterSecrets.hexadecimal([byte])
         }
-        return lines + backups.map { "backup = \($0.map(Self.escaped).joined())*" }
-    }
-
-    /// Percent-encodes a byte of a prefix if it could have a meaning in a settings file.
-    private static func escaped(_ byte: UInt8) -> String {
-        let isPlain = (0x21...0x7E).contains(byte) && !"%*#,'\"".utf8.contains(byte)
-        return isPlain ? String(Unicode.Scalar(byte)) : "%" + ClusterSecrets.hexadecimal([byte])
-    }
-}
-
-// MARK: The record for --add and --renew
-
-extension ClusterPlan {
-    /// The lines that ``init(recordAt:)`` reads.
-    var record: [String] {
-        let choices = [
-            "# Read by `kiln init --add` and `kiln init --renew`.", "clients = \(clients.rawValue)",
-            "trusted-network = \(isTrusted)", "memory = \(mebibytes)",
-        ]
-        return choices + balancers.map { "balancer = \($0.text)" } + Self.record(of: nodes)
-    }
-
-    /// Returns the record's lines for some nodes.
-    static func record(of nodes: [PlannedNode]) -> [String] { nodes.map { "node = \($0.text)" } }
-
-    /// Reads the choices of an earlier run.
-    init(recordAt path: String) throws(InitError) {
-        self.init()
-        let file = ConfigurationFile(path: path)
-        if let problem = file.problems.first {
-            let place = problem.line == 0 ? path : "\(path):\(problem.line)"
-            throw .badFile(path: place, reason: problem.text)
-        }
-        for entry in file.entries {
-            do throws(InvalidValue) { try apply(entry) } catch {
-                throw .badFile(path: "\(path):\(entry.line)", reason: error.reason)
-            }
-        }
-        do throws(InvalidValue) { try validate() } catch {
-            throw .badFile(path: path, reason: error.reason)
-        }
-    }
-
-    private mutating func apply(_ entry: ConfigurationFile.Entry) throws(InvalidValue) {
-        switch (entry.name, Clients(rawValue: entry.value), Bool(entry.value)) {
-        case ("clients", let kind?, _): clients = kind
-        case ("trusted-network", _, let flag?): isTrusted = flag
-        case ("memory", _, _): mebibytes = try Self.mebibytes(entry.value)
-        case ("balancer", _, _): balancers.append(try HostName(entry.value))
-        case ("node", _, _): nodes.append(try PlannedNode(entry.value))
-        default: throw InvalidValue("unknown setting or value: \(entry.name) = \(entry.value)")
-        }
+        return Setting("backup", escaped.joined() + "*")
     }
 }

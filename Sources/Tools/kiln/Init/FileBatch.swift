@@ -15,11 +15,16 @@ struct NewFile {
     }
 
     init(_ name: String, lines: [String]) { self.init(name, lines.joined(separator: "\n") + "\n") }
+
+    /// The lines that are not empty.
+    var lineSet: Set<Substring> { Set(text.split(separator: "\n")) }
 }
 
-/// Creates files and folders that only their owner can read, and never replaces one.
+/// Writes files and folders that only their owner can read, and changes nothing if that fails.
 struct FileBatch {
     private var created: [String] = []
+    /// The renames that end the batch, once all else has succeeded.
+    private var moves: [(from: String, to: String)] = []
 
     /// Runs `body`; if it fails, removes what it has created, so that the command can be repeated.
     static func run(_ body: (inout FileBatch) throws(InitError) -> Void) throws(InitError) {
@@ -33,6 +38,7 @@ struct FileBatch {
             }
             throw error
         }
+        for (from, to) in batch.moves where rename(from, to) != 0 { throw failure(at: to) }
     }
 
     /// Creates a folder with its files.
@@ -53,14 +59,18 @@ struct FileBatch {
         try Self.write(file.text, to: descriptor, at: path)
     }
 
-    /// Appends lines to an existing file; this is not undone, so it must be the last step.
-    func append(_ lines: [String], to path: String) throws(InitError) {
-        let descriptor = open(path, O_WRONLY | O_APPEND | O_CLOEXEC)
-        guard descriptor >= 0 else { throw Self.failure(at: path) }
-        defer { close(descriptor) }
-        // An editor may have left the last line without its ending.
-        try Self.write("\n\(lines.joined(separator: "\n"))\n", to: descriptor, at: path)
+    /// Creates or replaces a file at the end of the batch.
+    mutating func replace(_ file: NewFile, in folder: String) throws(InitError) {
+        let staged = NewFile(".\(file.name).new", file.text, isExecutable: file.isExecutable)
+        let path = "\(folder)/\(staged.name)"
+        // An interrupted command may have left one.
+        guard unlink(path) == 0 || errno == ENOENT else { throw Self.failure(at: path) }
+        try create(staged, in: folder)
+        move(path, to: "\(folder)/\(file.name)")
     }
+
+    /// Renames a file or folder at the end of the batch.
+    mutating func move(_ path: String, to target: String) { moves.append((path, target)) }
 
     private static func write(_ text: String, to descriptor: Int32, at path: String)
         throws(InitError)

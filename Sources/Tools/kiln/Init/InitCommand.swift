@@ -11,9 +11,12 @@ struct InitCommand: ParsableCommand {
             kiln init cache1 cache2 cache3
 
             Writes a folder for each node and one for application machines, and prints the \
-            commands that install them. It contacts no machine and never overwrites a file. By \
-            default the cluster has a key, accounts and TLS, applications use near nodes, and \
-            the sessions of common frameworks are backed up.
+            commands that install them. By default the cluster has a key, accounts and TLS, \
+            applications use near nodes, and the sessions of common frameworks are backed up.
+
+            The folders follow from the description in admin/cluster.conf. To change them, edit \
+            that file and run `kiln init --apply`. The command contacts no machine, and never \
+            overwrites an edit.
             """)
 
     @Argument(
@@ -38,7 +41,7 @@ struct InitCommand: ParsableCommand {
         name: [.customShort("m"), .long],
         help: ArgumentHelp(
             "Memory for items on each node, in MiB. (default: \(ClusterPlan.defaultMebibytes);"
-                + " with --add, that of the first nodes)", valueName: "mebibytes"))
+                + " with --add, that in the description)", valueName: "mebibytes"))
     var memory: String?
 
     @Option(
@@ -53,17 +56,15 @@ struct InitCommand: ParsableCommand {
 
     @OptionGroup var keyOptions: KeyOptions
 
-    @Flag(help: "Write folders for more nodes of the cluster in --directory.")
-    var add = false
+    @Flag(help: "Let Prometheus scrape all machines, and write its configuration.")
+    var monitoring = false
 
-    @Flag(help: "Write a new certificate for each node of the cluster in --directory.")
-    var renew = false
+    @OptionGroup var change: ChangeOptions
 
     @Option(help: ArgumentHelp("The directory for the folders.", valueName: "path"))
     var directory = "kiln-cluster"
 
     func validate() throws {
-        guard !(add && renew) else { throw ValidationError("give either --add or --renew") }
         guard !serverList || balancer.isEmpty else {
             throw ValidationError("give either --server-list or --balancer")
         }
@@ -72,18 +73,24 @@ struct InitCommand: ParsableCommand {
         }
         let hasChoices =
             trustedNetwork || serverList || !balancer.isEmpty || !backup.isEmpty || noBackup
-        guard !renew || !hasChoices && nodes.isEmpty && memory == nil else {
-            throw ValidationError("--renew covers all nodes, and takes only --directory")
-        }
-        guard !add || !hasChoices else {
-            throw ValidationError(
-                "--add keeps the cluster's choices, and takes only --memory and --directory")
-        }
-        guard renew || !nodes.isEmpty else {
-            let example = add ? "--add cache4" : "cache1 cache2 cache3"
+            || monitoring
+        if let name = change.name, !change.add {
+            guard !hasChoices, nodes.isEmpty, memory == nil else {
+                throw ValidationError(
+                    change.renew
+                        ? "--renew covers all nodes, and takes only --directory"
+                        : "\(name) takes only --directory; other choices are in admin/cluster.conf")
+            }
+        } else if nodes.isEmpty {
+            let example = change.add ? "--add cache4" : "cache1 cache2 cache3"
             throw ValidationError("name the machines, as in `kiln init \(example)`")
         }
-        guard add || nodes.count <= ClusterPlan.founderLimit else {
+        guard !change.add || !hasChoices else {
+            throw ValidationError(
+                "--add keeps the cluster's choices, and takes only --memory, --remove and"
+                    + " --directory")
+        }
+        guard change.add || nodes.count <= ClusterPlan.founderLimit else {
             throw ValidationError(
                 "a cluster starts with at most \(ClusterPlan.founderLimit) nodes: --add the rest"
             )
@@ -94,7 +101,12 @@ struct InitCommand: ParsableCommand {
     func run() throws {
         let lines: [String]
         do {
-            lines = try renew ? renewCertificates() : add ? addNodes() : createCluster()
+            let machines = try nodes.map { try PlannedNode($0) }
+            let limit = try memory.map { [try ClusterPlan.memoryLimit($0)] } ?? []
+            lines =
+                try change.name == nil
+                ? createCluster(of: machines, limit)
+                : change.run(in: output, adding: machines, with: limit)
         } catch let error as InvalidValue {
             throw ValidationError(error.reason)
         } catch let error as InitError {
@@ -114,38 +126,24 @@ struct InitCommand: ParsableCommand {
         return ClusterDirectory(path: isAmbiguous ? "./\(path)" : path)
     }
 
-    private func createCluster() throws -> [String] {
-        var plan = ClusterPlan()
-        plan.nodes = try nodes.map { try PlannedNode($0) }
+    private func createCluster(of nodes: [PlannedNode], _ limit: [Setting]) throws -> [String] {
+        var plan = ClusterPlan(nodes: nodes, isTrusted: trustedNetwork, isMonitored: monitoring)
         plan.clients = serverList ? .serverList : balancer.isEmpty ? .nearNodes : .balancer
-        plan.balancers = try balancer.map { try HostName($0) }
-        plan.isTrusted = trustedNetwork
-        plan.hasDefaultBackups =
-            backup.isEmpty && !noBackup && plan.clients == .nearNodes && plan.nodes.count > 1
-        plan.backups = try plan.hasDefaultBackups ? SessionKeys.defaultPrefixes : backedUpPrefixes()
-        if let memory { plan.mebibytes = try ClusterPlan.mebibytes(memory) }
+        plan.certificateNames = try balancer.map { try HostName($0) }
+        plan.listedAccounts = trustedNetwork ? [] : [.admin, .app]
+        let hasDefaultBackups =
+            backup.isEmpty && !noBackup && plan.clients == .nearNodes && nodes.count > 1
+        let prefixes = try hasDefaultBackups ? SessionKeys.defaultPrefixes : backedUpPrefixes()
+        let memory = [Setting("memory-limit", "\(ClusterPlan.defaultMebibytes)")].overridden(
+            by: limit)
+        plan.settings[.nodes] = memory
+        plan.settings = plan.recommendedSettings
+        plan.settings[.nodes, default: []].insert(contentsOf: memory, at: 0)
+        plan.settings[.nodes, default: []] += prefixes.map(ClusterPlan.backup)
         try plan.validate()
         try output.create(plan)
-        return NextSteps(directory: output, plan: plan).afterCreating
-    }
-
-    private func addNodes() throws -> [String] {
-        let added = try nodes.map { try PlannedNode($0) }
-        var plan = try output.readPlan()
-        plan.nodes += added
-        if let memory { plan.mebibytes = try ClusterPlan.mebibytes(memory) }
-        try plan.validate()
-        try output.add(added, plan)
-        return NextSteps(directory: output, plan: plan).afterAdding(added)
-    }
-
-    private func renewCertificates() throws -> [String] {
-        let plan = try output.readPlan()
-        guard !plan.isTrusted else {
-            throw ValidationError("a cluster on a trusted network has no certificates to renew")
-        }
-        try output.renew(plan)
-        return NextSteps(directory: output, plan: plan).afterRenewing
+        return NextSteps(directory: output, plan: plan)
+            .afterCreating(hasDefaultBackups: hasDefaultBackups)
     }
 
     private func backedUpPrefixes() throws -> [[UInt8]] {

@@ -5,16 +5,20 @@
 enum InstallScript {
     /// Returns the script for a cache node's files.
     static func forCacheNode(installing names: [String]) -> NewFile {
-        let parts = [head(unit: "kiln", settings: "kiln.conf", names), functions, cacheNodeSteps]
-        return NewFile("install", parts.joined(separator: "\n\n") + "\n", isExecutable: true)
+        script([head(unit: "kiln", settings: "kiln.conf", names), files, service, cacheNodeSteps])
     }
 
     /// Returns the script for a near node's files.
-    static func forNearNode(installing names: [String]) -> NewFile {
-        let parts = [
-            head(unit: "kiln-near", settings: "near.conf", names), functions, nearNodeSteps,
-        ]
-        return NewFile("install", parts.joined(separator: "\n\n") + "\n", isExecutable: true)
+    static func forNearNode(_ near: PlannedNearNode, installing names: [String]) -> NewFile {
+        let key = NextSteps.quoted("\(near.account.prefix)kiln-install")
+        let head =
+            head(unit: near.unit, settings: near.settingsFile, names)
+            + "\nsocket=\(near.socket) group=\(near.group) key=\(key)"
+        return script([head, files, service, nearNodeSteps])
+    }
+
+    private static func script(_ parts: [String]) -> NewFile {
+        NewFile("install", parts.joined(separator: "\n\n") + "\n", isExecutable: true)
     }
 
     private static func head(unit: String, settings: String, _ names: [String]) -> String {
@@ -25,13 +29,16 @@ enum InstallScript {
         cd "$(dirname "$0")"
         PATH=$PATH:/usr/sbin:/sbin
         unit=\(unit) settings=\(settings) files='\(names.joined(separator: " "))'
-        replace=false changed=false
+        start_options='\(FolderUpdate.startOptions.joined(separator: " "))'
+        reload_options='\(FolderUpdate.reloadOptions.joined(separator: " "))'
+        replace=false delete=false action=start attempts=30
         """
     }
 
-    private static let functions = #"""
+    private static let files = #"""
         fail() { echo "install: $*" >&2; exit 1; }
         is_running() { systemctl --quiet is-active $unit; }
+        is_among() { case " $2 " in *" $1 "*) true ;; *) false ;; esac; }
 
         # Prints the name that a file has in this folder. The newest certificate counts.
         source_of() {
@@ -42,7 +49,7 @@ enum InstallScript {
         }
 
         check_machine() {
-            [ "$(id -u)" = 0 ] || fail "run this as root"
+            [ "$(id -u)" = 0 ] || fail "run this as root, or with sudo"
             command -v systemctl >/dev/null || fail "this machine has no systemd"
             if ! command -v kiln >/dev/null || ! getent passwd kiln >/dev/null; then
                 fail "install the kiln package first"
@@ -50,6 +57,9 @@ enum InstallScript {
             for file in $files; do
                 [ -s "$(source_of "$file")" ] || fail "$file is missing: copy the folder again"
             done
+            if $delete && [ -e ../admin/cluster.conf ]; then
+                fail "--delete-folder is for a copy, and this is the original folder"
+            fi
         }
 
         # Succeeds if the installed settings are the package's, and no node runs with them.
@@ -59,6 +69,28 @@ enum InstallScript {
         }
 
         is_installed() { cmp -s "$(source_of "$1")" "/etc/kiln/$1"; }
+        checksum() { sha256sum <"/etc/kiln/$1"; }
+
+        # Prints the names of the settings that differ from the installed ones.
+        changed_options() {
+            for version in $settings /etc/kiln/$settings; do
+                sed -E 's/(^|\s)#[^"]*$//; s/\s+//g; /^$/d' "$version" | sort -u
+            done | sort | uniq -u | cut -d= -f1 | sort -u
+        }
+
+        # Succeeds if replacing a file loses no edit, and keeps the node in its place and cluster.
+        is_replaceable() {
+            case $1 in
+            ca.pem | cluster.key) return 1 ;;
+            "$settings")
+                if is_unconfigured || ! changed_options | grep -Evxq 'join|servers'; then
+                    return 0
+                fi
+                if changed_options | grep -xq node-name; then return 1; fi
+                ;;
+            esac
+            checksum "$1" | cmp -s - "/etc/kiln/.installed/$1"
+        }
 
         # Copies files to $staged, and checks them with the settings in the file $1.
         stage() {
@@ -69,7 +101,8 @@ enum InstallScript {
             shift
             for file; do
                 case $file in
-                *.conf | ca.pem) owner=root mode=644 ;;
+                *.conf | ca.pem | metrics-ca.pem) owner=root mode=644 ;;
+                admin.password) owner=root mode=600 ;;
                 *) owner=kiln mode=600 ;;
                 esac
                 install -o $owner -m $mode "$(source_of "$file")" "$staged/$file"
@@ -79,40 +112,130 @@ enum InstallScript {
                 fail "$settings does not work on $(uname -n), so nothing was installed"
         }
 
+        # Raises $action to what a running service needs for a changed file.
+        plan_action() {
+            case $1 in
+            admin.password) ;;
+            # A near node stays logged in with its old password until it restarts.
+            *.password) action=restart ;;
+            "$settings")
+                for option in $(changed_options); do
+                    if is_among "$option" "$reload_options"; then
+                        [ $action = restart ] || action=reload
+                    elif ! is_among "$option" "$start_options"; then
+                        action=restart
+                    fi
+                done
+                ;;
+            *) [ $action = restart ] || action=reload ;;
+            esac
+        }
+
         # Installs a staged file atomically. If it differs, the previous one is kept as NAME.~N~.
         put() {
             if ! is_installed "$1"; then
-                changed=true
+                if is_running; then plan_action "$1"; fi
                 if [ -e "/etc/kiln/$1" ]; then
+                    echo "Replacing /etc/kiln/$1."
                     cp -pf --backup=numbered "/etc/kiln/$1" "/etc/kiln/$1"
                 fi
             fi
             mv "$staged/$1" "/etc/kiln/$1"
+            install -d -m 700 /etc/kiln/.installed
+            checksum "$1" >"/etc/kiln/.installed/$1"
         }
 
         put_all() {
+            refused=
             for file in $files; do
                 if $replace || [ ! -e "/etc/kiln/$file" ] || is_installed "$file"; then continue; fi
-                if [ "$file" = $settings ] && is_unconfigured; then continue; fi
-                fail "/etc/kiln/$file differs from this folder's, so nothing was installed." \
-                    "Add --replace to replace it and restart $unit."
+                if is_replaceable "$file"; then
+                    replaced="${replaced:-} /etc/kiln/$file"
+                    continue
+                fi
+                refused="$refused /etc/kiln/$file"
+                if [ "$file" = $settings ]; then diff /etc/kiln/$settings $settings >&2 || true; fi
             done
+            if [ -n "$refused" ]; then
+                fail "nothing was installed, because these files were edited on this machine or" \
+                    "belong to another setup:$refused. Move any edits to admin/cluster.conf, or" \
+                    "add --replace to replace these files${replaced:+ and$replaced}."
+            fi
             [ -d /etc/kiln ] || install -d -m 755 /etc/kiln
             # shellcheck disable=SC2086
             stage $settings $files
             for file in $files; do put "$file"; done
         }
 
-        start() {
-            if $changed && is_running; then action=restart; else action=start; fi
+        # Removes only this folder's own files, since it may have been copied into another one.
+        delete_folder() {
+            $delete || return 0
+            # shellcheck disable=SC2086
+            rm -f $files node-[0-9]*.pem install
+            rmdir --ignore-fail-on-non-empty "$PWD"
+        }
+        """#
+
+    private static let service = #"""
+        activate() {
             systemctl --quiet enable $unit
-            systemctl $action $unit || fail "$unit has not started: see \`journalctl -u $unit\`"
+            systemctl $action $unit || fail "$unit did not $action: see \`journalctl -u $unit\`"
         }
 
-        report() { echo "$unit is running on $(uname -n), and starts at boot."; }
+        # Repeats `try_request` until it succeeds. A node also runs without its cluster, so only a
+        # request shows that it works.
+        check_request() {
+            attempt=1
+            until try_request; do
+                is_running || fail "$unit is not running: see \`journalctl -u $unit\`"
+                if [ $attempt = $attempts ]; then
+                    ask status >&2 || true
+                    fail "$unit is installed and keeps trying, but it cannot store a key"
+                fi
+                attempt=$((attempt + 1))
+                sleep 1
+            done
+        }
+
+        report() {
+            case $action in
+            reload) state='has reloaded its files' ;;
+            restart) state='has restarted' ;;
+            *) state='is running' ;;
+            esac
+            echo "$unit $state on $(uname -n), and starts at boot. $1"
+        }
         """#
 
     private static let cacheNodeSteps = #"""
+        # Runs a command at this node, without the variables of an administrator's shell.
+        ask() {
+            port=$(sed -n 's/^port *= *\([0-9]*\).*/\1/p' $settings)
+            if [ -e admin.password ]; then
+                set -- "$@" --user admin --password-file admin.password --ca-file ca.pem
+            fi
+            env -i "$(command -v kiln)" "$@" --server "127.0.0.1:${port:-11211}"
+        }
+
+        # The first founders can only wait; the last one finds the others within a few attempts.
+        try_request() {
+            result='It has stored a key.'
+            if answer=$(ask set "kiln-install:$attempt" ok --ttl 10 2>&1); then return; fi
+            result='It is waiting for the other founding nodes.'
+            case $answer in *'no cluster yet'*) ;; *) return 1 ;; esac
+            [ $attempt -ge 3 ] && grep -q '^bootstrap-expect' $settings
+        }
+
+        # The next node must not restart while this one's backups are incomplete.
+        await_backups() {
+            [ $action = restart ] && grep -q '^join.*,' $settings || return 0
+            if answer=$(ask backup --wait 2>&1); then return; fi
+            case $answer in
+            *'no key is backed up'* | *'no cluster yet'*) ;;
+            *) fail "$unit has restarted, but wait before you go on to the next node: $answer" ;;
+            esac
+        }
+
         renew() {
             [ -e ca.pem ] || fail "this cluster has no certificates"
             name=$(grep '^node-name' $settings)
@@ -125,45 +248,57 @@ enum InstallScript {
             echo "$(source_of node.pem) is installed on $(uname -n)."
         }
 
-        case $* in
-        '') ;;
-        --replace) replace=true ;;
-        --certificate) check_machine; renew; exit ;;
-        *) fail "usage: install [--replace | --certificate]" ;;
-        esac
+        certificate=false
+        for word; do
+            case $word in
+            --replace) replace=true ;;
+            --certificate) certificate=true ;;
+            --delete-folder) delete=true ;;
+            *) fail "usage: install [--replace | --certificate] [--delete-folder]" ;;
+            esac
+        done
         check_machine
-        put_all
-        start
-        report
+        if $certificate; then
+            renew
+        else
+            put_all
+            activate
+            check_request
+            case $result in *stored*) await_backups ;; esac
+            report "$result"
+        fi
+        delete_folder
         """#
 
     private static let nearNodeSteps = #"""
-        socket=/run/kiln/near.sock attempts=30
-
         # Runs a command at the socket, without the variables of an administrator's shell.
         ask() { env -i "$(command -v kiln)" "$@" --server $socket; }
+        try_request() { ask set --encoded "$key:$attempt" ok --ttl 10 >/dev/null 2>&1; }
 
-        # A near node also runs without its cluster, so only a request shows that it works.
-        check_request() {
-            for attempt in $(seq $attempts); do
-                if ask set "kiln-install:$attempt" ok --ttl 10 >/dev/null 2>&1; then return; fi
-                sleep 1
-            done
-            ask status >&2 || true
-            fail "$unit is installed and keeps trying, but it cannot store a key in the cluster"
-        }
-
-        if [ "${1:-}" = --replace ]; then replace=true; shift; fi
-        for user; do
-            case $user in -*) fail "usage: install [--replace] [USER...]" ;; esac
-            getent passwd "$user" >/dev/null || fail "this machine has no user $user"
+        users=
+        for word; do
+            case $word in
+            --replace) replace=true ;;
+            --delete-folder) delete=true ;;
+            -*) fail "usage: install [--replace] [--delete-folder] [USER...]" ;;
+            *)
+                getent passwd "$word" >/dev/null || fail "this machine has no user $word"
+                users="$users $word"
+                ;;
+            esac
         done
         check_machine
         put_all
-        for user; do usermod -aG kiln-near "$user"; done
-        start
+        getent group $group >/dev/null || groupadd --system $group
+        for user in $users; do usermod -aG $group "$user"; done
+        activate
         check_request
-        report
-        echo "The group kiln-near may use $socket. Restart its new members' programs."
+        report 'It has stored a key.'
+        if [ -n "$users" ]; then
+            echo "The group $group may use $socket. Restart its new members' programs."
+            echo "A program that changes its own user must take that user's groups too, which" \
+                "gunicorn does only with --initgroups."
+        fi
+        delete_folder
         """#
 }

@@ -25,7 +25,7 @@ struct PlannedNode: Equatable {
         guard !["add", "renew", "help"].contains(word) else {
             throw InvalidValue("\(word) cannot be a node's name: did you mean --\(word)?")
         }
-        guard ![ClusterDirectory.adminFolder, ClusterDirectory.appFolder].contains(word) else {
+        guard ![ClusterDirectory.adminFolder, PlannedAccount.app.name].contains(word) else {
             throw InvalidValue(
                 "another folder is named \(word): give the machine's full name or its address")
         }
