@@ -17,8 +17,6 @@ public struct ControlPlaneSettings: Equatable, Sendable {
     /// The number of voters; 0 chooses 1 for fewer than 3 nodes, 3 for fewer than 7, and 5
     /// otherwise.
     public var voters = 0
-    /// True if a node that stops in order is expected back, and keeps a vote that no other can take.
-    public var keepsVotes = false
 
     /// The interval between serve lease requests, chosen so that four fit in one lease.
     public var leaseAskMilliseconds = 400
@@ -81,8 +79,8 @@ public struct ControlPlaneSettings: Equatable, Sendable {
     public var release = Release()
     /// The timeout of a client's or operator's request, in milliseconds.
     public var requestMilliseconds = 5_000
-    /// The times of a graceful stop.
-    public var stop = StopTimes()
+    /// The rules and times of a graceful stop.
+    public var stop = StopSettings()
     /// The maximum number of requests in flight; more are refused.
     public var requestLimit = 256
     /// The maximum number of lock requests in flight per node, including waiting clients.
@@ -121,8 +119,10 @@ public struct Release: Equatable, Sendable {
     public var backupRolesVersion = UInt16.max
 }
 
-/// The times that a node gets for the steps of a graceful stop.
-public struct StopTimes: Equatable, Sendable {
+/// The way in which a node stops gracefully, and the times that it gets for each step.
+public struct StopSettings: Equatable, Sendable {
+    /// True if the node is expected back, and keeps a vote that no other member can take.
+    public var keepsVote = false
     /// Milliseconds to hand off its items; 0 leaves without hand-offs.
     ///
     /// The lower bound starts again while hand-offs are running, until the upper one has passed.

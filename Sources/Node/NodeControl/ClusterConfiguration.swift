@@ -36,8 +36,6 @@ public struct ClusterConfiguration: Equatable, Sendable {
     public var afterOutageOption: String?
     /// The number of Raft voters (`--voters`); 0 chooses it by cluster size.
     public var voters = 0
-    /// True if a stopped node is expected back, and keeps its vote (`--keep-vote`).
-    public var keepsVote = false
     /// The value of `--drain-timeout`; if there is none, a service manager may extend the time.
     public var drainTimeout: Int?
     /// Seconds allowed for handing off items at shutdown.

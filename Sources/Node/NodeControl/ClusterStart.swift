@@ -116,7 +116,7 @@ package final class ClusterStart: NodeStart {
         var settings = ControlPlaneInstance.Settings()
         settings.movesItems = true
         settings.voters = told.voters
-        settings.keepsVotes = told.keepsVote
+        settings.stop.keepsVote = told.resilience.keepsVote
         settings.protocolVersion = PeerVersions.newest
         settings.release.number = ReleaseText.ownNumber
         settings.release.oldestVersion = PeerVersions.oldest

@@ -1,7 +1,7 @@
 // The options with which a cluster's node shields its clients from faults and from a full cache.
 internal import Routing
 
-/// A node's settings for slow writes, interruptions and the eviction of backed-up items.
+/// A node's settings for slow writes, interruptions, stops and the eviction of backed-up items.
 public struct ResilienceSettings: Equatable, Sendable {
     /// The clients that get the first bytes of a late reply early (`--partial-replies`).
     public var partialReplies = PartialReplies.unix
@@ -9,6 +9,8 @@ public struct ResilienceSettings: Equatable, Sendable {
     public var interruptionWaitMilliseconds = InterruptionWait.milliseconds.lowerBound
     /// The percentage of the memory in which backed-up items are not evicted (`--backup-reserve`).
     public var backupReservePercent = 25
+    /// True if a stopped node is expected back, and keeps its vote (`--keep-vote`).
+    public var keepsVote = false
     /// The allowed percentages; indexes and buffers may take the other half of the memory.
     public static let backupReserveRange = 0...50
 }

@@ -253,13 +253,6 @@ struct ClusterOptions: ParsableArguments {
         help: "Number of voting nodes. (default: 1 for up to 2 nodes, 3 for up to 6, otherwise 5)")
     var voters: Int?
 
-    @Flag(
-        help: ArgumentHelp(
-            "Expect a stopped node back: it keeps its vote unless another node can take it, so any"
-                + " majority can start the cluster again. For fixed machines; set it on all nodes.")
-    )
-    var keepVote = false
-
     @Option(
         help: ArgumentHelp(
             "How long a stopping node may spend handing its items to other nodes; 0"
@@ -286,7 +279,7 @@ struct ClusterOptions: ParsableArguments {
                 || peerListen != nil || dataDirectory != nil || clusterKeyFile != nil
                 || weight != nil
                 || zone != nil || placement != nil || rangeSplits != nil || voters != nil
-                || keepVote || follow != nil || clientHash != nil
+                || follow != nil || clientHash != nil
                 || withoutQuorum != nil || outageAnswers != nil || isPeerTLSGiven
             guard isGiven else { return nil }
             var cluster = ClusterConfiguration()
@@ -302,7 +295,6 @@ struct ClusterOptions: ParsableArguments {
             cluster.weight = weight ?? 1
             cluster.zone = zone ?? ""
             cluster.voters = voters ?? 0
-            cluster.keepsVote = keepVote
             cluster.drainTimeout = drainTimeout
             cluster.ring = RingSettings(
                 placement ?? .xxh3, splits: try splits, servesStale: withoutQuorum == .serveStale,

@@ -65,7 +65,7 @@ struct NearOptions: ParsableArguments {
             ("--peer-listen", options.peerListen != nil),
             ("--peer-tls-cert", options.peerCertificate != nil),
             ("--backup", !survival.backups.isEmpty), ("--flash", survival.flash != nil),
-            ("--after-outage", survival.afterOutage != nil),
+            ("--after-outage", survival.afterOutage != nil), ("--keep-vote", survival.keepVote),
             ("--outage-answers", options.outageAnswers != nil),
             ("--follow", options.follow != nil), ("--client-hash", options.clientHash != nil),
         ]

@@ -26,6 +26,13 @@ struct SurvivalOptions: ParsableArguments {
             valueName: "seconds"))
     var saveTimeout: Int?
 
+    @Flag(
+        help: ArgumentHelp(
+            "Expect a stopped node back: it keeps its vote unless another node can take it, so any"
+                + " majority can start the cluster again. For fixed machines; set it on all nodes.")
+    )
+    var keepVote = false
+
     @Option(
         help: ArgumentHelp(
             "Items to discard when a node's address was down. auto: those that clients are known"
@@ -90,6 +97,10 @@ struct SurvivalOptions: ParsableArguments {
         guard backups.isEmpty || node.cluster != nil else {
             throw ValidationError("--backup needs a cluster: add --join or --bootstrap-expect")
         }
+        guard !keepVote || node.cluster != nil else {
+            throw ValidationError("--keep-vote needs a cluster: add --join or --bootstrap-expect")
+        }
+        node.cluster?.resilience.keepsVote = keepVote
         if let backupReserve { node.cluster?.resilience.backupReservePercent = backupReserve }
         node.memoryFile = memoryFile
         node.saveFile = saveTo

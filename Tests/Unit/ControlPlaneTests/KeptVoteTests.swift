@@ -11,7 +11,7 @@ import Testing
     private let names = ["a", "b", "c"]
 
     init() throws {
-        cluster.settings.keepsVotes = true
+        cluster.settings.stop.keepsVote = true
         try cluster.start("a", .found(RingSettings()))
         for name in ["b", "c"] { try cluster.start(name, .join(["a:21211"])) }
         cluster.run(milliseconds: 3_000)

@@ -14,7 +14,8 @@ import SWIM
 extension ControlPlaneInstance {
     /// Returns true unless stopped nodes give up their votes, or an operator has removed this one.
     func isExpectedBack(_ node: NodeID) -> Bool {
-        settings.keepsVotes && !state.addresses.retired.contains(node) && !forgotten.contains(node)
+        settings.stop.keepsVote && !state.addresses.retired.contains(node)
+            && !forgotten.contains(node)
             && !(node == id && isRetiring)
     }
 
@@ -42,7 +43,7 @@ extension ControlPlaneInstance {
     /// True if so many nodes have stopped, or are stopping, that no majority will remain.
     var isMajorityStopping: Bool {
         let present = raft.configuration
-        return settings.keepsVotes
+        return settings.stop.keepsVote
             && 2 * present.members.count(where: isStaying) <= present.voters.count
     }
 

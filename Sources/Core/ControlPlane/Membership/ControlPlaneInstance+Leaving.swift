@@ -98,7 +98,7 @@ extension ControlPlaneInstance {
     /// Proposes this node's drain, or returns true if the log has it already.
     mutating func logDrain(at now: Instant, _ effects: inout [Effect]) -> Bool {
         let drain = OperatorOverrides.Drain(
-            id, bootID: identity.bootID, isStop: settings.keepsVotes)
+            id, bootID: identity.bootID, isStop: settings.stop.keepsVote)
         guard !state.operatorOverrides.drains.contains(drain) else { return true }
         proposeToLeave(.steer(.drain(drain)), at: now, &effects)
         return false

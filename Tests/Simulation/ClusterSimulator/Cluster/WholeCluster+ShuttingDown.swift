@@ -35,7 +35,7 @@ extension WholeCluster {
         let hasSuccessor = nodes.contains { $0 !== node && $0.weight > 0 && couldVote($0) }
         let hasReplacement = nodes.count { $0 !== node && couldVote($0) } >= 3
         world.note("drill: \(node.name) leaves for good")
-        if settings.keepsVotes {
+        if settings.stop.keepsVote {
             try ask(.retire, at: node.index)
             try run(atMost: Self.drillPatience) { _ in
                 node.process?.control.state.addresses.retired.contains(node.id) != false

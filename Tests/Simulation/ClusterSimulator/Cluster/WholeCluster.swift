@@ -101,8 +101,8 @@ struct WholeCluster {
         settings.movesItems = moving.chance(permille: 850) || options.followedKind != nil
         settings.returnMilliseconds = Int(moving.within(0...4_000))
         var machines = SeededGenerator(seed: options.seed, purpose: 63)
-        settings.keepsVotes = machines.chance(permille: options.hasBackups ? 600 : 250)
-        if settings.keepsVotes { settings.stop.lingerMilliseconds = 1_000 }
+        settings.stop.keepsVote = machines.chance(permille: options.hasBackups ? 600 : 250)
+        if settings.stop.keepsVote { settings.stop.lingerMilliseconds = 1_000 }
         self.settings = settings
         founding = FoundingPlan(options)
         let count = Int(draw.within(4...16))
@@ -145,7 +145,8 @@ struct WholeCluster {
             let (isFirst, isNear) = (index == 0, founding.isNear(index))
             let node = ClusterNode(
                 index: index, machine: machine,
-                hasDisk: isFirst || !isNear && (!draw.chance(permille: 200) || settings.keepsVotes),
+                hasDisk: isFirst
+                    || !isNear && (!draw.chance(permille: 200) || settings.stop.keepsVote),
                 weight: isFirst || !founding.ownsNothing(index) && !draw.chance(permille: 70)
                     ? Int(draw.within(1...2)) : 0,
                 zone: draw.chance(permille: 500) ? "" : "z\(draw.below(3))",

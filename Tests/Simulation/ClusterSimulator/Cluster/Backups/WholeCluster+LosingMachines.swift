@@ -32,7 +32,7 @@ extension WholeCluster {
             try loseMachine(&values)
         }
         try loseMachineDuringEvent(&values)
-        if settings.keepsVotes { try stopAllAndStartMajority(&values) }
+        if settings.stop.keepsVote { try stopAllAndStartMajority(&values) }
         if backups.random.chance(permille: 500) { try delayBackupNode() }
         if backups.random.chance(permille: 350) { try loseOwnerWithWrite() }
         if backups.random.chance(permille: 350) { try loseReplyAndOwner() }

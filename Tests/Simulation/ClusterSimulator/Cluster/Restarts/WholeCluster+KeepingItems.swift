@@ -16,10 +16,10 @@ extension WholeCluster {
     ///
     /// Fixed machines have both, as `kiln init` sets them up.
     mutating func assignItemFiles() {
-        guard keeping.chance(permille: 800) || settings.keepsVotes else { return }
+        guard keeping.chance(permille: 800) || settings.stop.keepsVote else { return }
         for node in nodes {
-            node.keeper.usesMemoryFile = keeping.chance(permille: 750) || settings.keepsVotes
-            node.keeper.saves = keeping.chance(permille: 650) || settings.keepsVotes
+            node.keeper.usesMemoryFile = keeping.chance(permille: 750) || settings.stop.keepsVote
+            node.keeper.saves = keeping.chance(permille: 650) || settings.stop.keepsVote
         }
     }
 
