@@ -35,7 +35,9 @@ struct ServerOption: ParsableArguments {
     ) throws(ConsoleError) -> ServerTarget {
         guard let text = server ?? ClientVariable.server.value else {
             let address = try DefaultServer.address(for: purpose)
-            if case .unix = address { return try address.under(client.withVariables.security) }
+            if case .unix = address.location {
+                return try address.under(client.withVariables.security)
+            }
             return try address.under(MachineLogin.completing(client.withVariables).security)
         }
         let choice = try ServerChoice(text)
