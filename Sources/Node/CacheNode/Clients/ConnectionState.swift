@@ -442,7 +442,7 @@ extension ConnectionState {
         (access.mayLogIn, access.isLoginOffered, access.needsPermissionCheck) = (true, true, true)
     }
 
-    /// Starts the deadline of a TLS handshake on a port that also serves plaintext.
+    /// Starts the deadline of a TLS handshake that does not begin with its connection.
     mutating func beginHandshake(at second: UInt32) {
         admissionSecond = second + Self.admissionSeconds
     }

@@ -9,6 +9,9 @@ internal import TLS
 
 /// A loop's state for its encrypted connections.
 struct LoopEncryption {
+    /// The time in which an iteration begins handshakes; a slow node must still answer its links.
+    private static let handshakeTime = Interval.milliseconds(10)
+
     /// The workspace shared by the loop's TLS sessions; nil if TLS is off.
     let workspace: TLSWorkspace?
     /// On a guest, its own account if that has restrictions.
@@ -19,6 +22,8 @@ struct LoopEncryption {
     ///
     /// Each has its own limit, so that new clients cannot keep the others from finishing.
     var handshakes = (begun: 0, continued: 0)
+    /// The time after which this iteration begins no further handshake.
+    private var handshakesEnd = Instant.distantPast
     /// The version of the account list that this loop's clients were last checked against.
     var accountGeneration = 0
 
@@ -29,9 +34,14 @@ struct LoopEncryption {
     }
 
     /// Counts a step of a handshake, and returns false if it must wait for a later iteration.
-    fileprivate mutating func admitStep(isFirst: Bool) -> Bool {
-        if isFirst { handshakes.begun += 1 } else { handshakes.continued += 1 }
-        return (isFirst ? handshakes.begun : handshakes.continued) <= PeerHandshake.limitPerTurn
+    fileprivate mutating func admitStep(isFirst: Bool, at now: Instant) -> Bool {
+        guard isFirst else {
+            handshakes.continued += 1
+            return handshakes.continued <= PeerHandshake.limitPerTurn
+        }
+        if handshakes.begun == 0 { handshakesEnd = now + Self.handshakeTime }
+        handshakes.begun += 1
+        return handshakes.begun <= PeerHandshake.limitPerTurn && now < handshakesEnd
     }
 }
 
@@ -98,7 +108,9 @@ extension LoopClients {
             if !stream.hasReceived, SocketProbe.hasHungUp(connection.pointee.descriptor) {
                 return 0
             }
-            guard encryption.admitStep(isFirst: !stream.hasReceived) else {
+            guard encryption.admitStep(isFirst: !stream.hasReceived, at: shared.clock.now) else {
+                // The time in this node's queue must not use up the client's deadline.
+                if !stream.hasReceived { connection.state.beginHandshake(at: now.second) }
                 // The socket stays readable, so a later iteration retries.
                 errno = EAGAIN
                 return -1

@@ -45,6 +45,8 @@ package final class GuestDialer {
     package private(set) var welcome: GuestWelcome?
     /// True if the last attempt has connected, perhaps to the owner, and failed in its greeting.
     var wasGreeting = false
+    /// True if that greeting has failed for lack of an answer.
+    var hasTimedOut = false
     /// The owner to which this connection opens a tunnel.
     private var tunnelEnd: NodeID?
     /// The node through which the current attempt goes, or nil if it is direct.

@@ -45,11 +45,11 @@ open class PeerConnection {
     }
 
     private static let greetingTime: Duration = .seconds(2)
-    /// The time for the rest of a guest's greeting, once its TLS handshake is done.
+    /// The milliseconds for a guest's greeting, if the owner is there but may be busy.
     ///
-    /// That owner is alive and has paid for the handshake. If guests gave up on it while it is
-    /// busy, it would spend all its time on attempts that never finish.
-    private static let answeredGreetingTime = Interval.seconds(8)
+    /// An owner works through its connections in order. If guests left that queue early, it would
+    /// spend all its time on attempts that are about to end.
+    private static let patientGreetingTime: ClosedRange<Int64> = 12_000...18_000
     /// The receive buffer size during the greeting, large enough for anything one TLS read returns.
     private static let greetingRoom = 64 << 10
     /// The most that one read takes beyond its room, because a partial frame is moved afterwards.
@@ -215,6 +215,7 @@ open class PeerConnection {
             var count = socklen_t(4)
             getsockopt(descriptor, SOL_SOCKET, SO_ERROR, &code, &count)
             guard code == 0 else { throw PeerFailure(code: code) }
+            if guest?.hasTimedOut == true { waitPatiently(from: now) }
             try begin()
         }
         if events & EPOLLOUT.rawValue != 0 { try transmit() }
@@ -230,6 +231,10 @@ open class PeerConnection {
         case .open: return try receiveGreeting()
         }
         return .waiting
+    }
+
+    private func waitPatiently(from now: Instant) {
+        due = now + .milliseconds(.random(in: Self.patientGreetingTime))
     }
 
     /// Starts the TLS handshake, or sends the greeting if the link is not encrypted.
@@ -258,7 +263,7 @@ open class PeerConnection {
                 throw PeerFailure("\(error.reason), perhaps at its connection limit")
             }
             guard tls?.isReady == true else { return }
-            due = now + Self.answeredGreetingTime
+            waitPatiently(from: now)
             sayHello()
             return try transmit()
         }
@@ -493,7 +498,9 @@ open class PeerConnection {
     ///   but a later failure with the same reason then counts as new.
     package final func reset(_ reason: String, isExpected: Bool = false, at now: Instant) -> Bool {
         caller.resolver.expireEarly(place.host, port: place.port, state == .open ? nil : target)
-        guest?.wasGreeting = [.securing, .greeting, .proving].contains(state)
+        let isGreeting = [.securing, .greeting, .proving].contains(state)
+        guest?.wasGreeting = isGreeting
+        guest?.hasTimedOut = isGreeting && now >= due
         hangUp()
         isPlain = false
         outgoing.removeAll()
