@@ -25,7 +25,10 @@ def append(file: Path, *lines: str) -> None:
 
 
 def apply(cluster: Path, *lines: str, code: int = 0) -> str:
-    append(cluster / "admin/cluster.conf", *lines)
+    file = cluster / "admin/cluster.conf"
+    if "monitoring = true" in lines:
+        file.write_text(file.read_text().replace("monitoring = false\n", ""))
+    append(file, *lines)
     return init(cluster.parent, "--apply", code)
 
 
@@ -48,8 +51,9 @@ def test_applying_twice_changes_nothing(cluster: Path) -> None:
     def state() -> dict[Path, int]:
         return {path: path.stat().st_mtime_ns for path in cluster.rglob("*")}
 
-    for lines in ((), ("account = shop prefix=shop:", "monitoring = true", "certificate-name = cache")):
-        apply(cluster, *lines)
+    for lines in ((), ("account = shop prefix=shop:", "certificate-name = cache", "monitoring = true")):
+        if lines:
+            apply(cluster, *lines)
         before = state()
         assert apply(cluster) == "No machine needs a change.\n"
         assert state() == before
@@ -78,6 +82,14 @@ def test_a_change_names_the_machines_that_need_it(cluster: Path, line: str, fold
     output = apply(cluster, line)
     assert installed(output) == list(folders) and words in output, output
     assert secrets.items() <= contents(cluster / "admin").items()
+
+
+def test_only_monitoring_opens_an_admin_port(cluster: Path) -> None:
+    assert not any("http-listen" in text for text in contents(cluster).values())
+    apply(cluster, "monitoring = true", "account = shop", "web-server = web1 shop app", "web-server = web2")
+    targets = re.findall(r"'([\w.]+:\d+)'", (cluster / "prometheus/prometheus.yml").read_text())
+    assert targets == ["cache1:31211", "10.0.0.2:31211", "10.0.0.3:31211", "web1:31212", "web1:31213", "web2:31212"]
+    assert re.search(r"(?m)^metrics:\S+ stats$", (cluster / "cache1/users").read_text())
 
 
 def test_a_nodes_own_setting_wins_and_a_new_node_gets_the_common_ones(cluster: Path) -> None:

@@ -29,7 +29,7 @@ def run(machines: Machines, task: str) -> str:
 
 
 def run_printed(machines: Machines, command: str) -> str:
-    return machines.run("\n".join(re.findall(r"(?m)^  (scp .*)$", machines.run(command))))
+    return "".join(machines.run(step) for step in re.findall(r"(?m)^  (scp .*)$", machines.run(command)))
 
 
 def store_sessions(machines: Machines) -> None:
@@ -80,7 +80,7 @@ def test_replacing_a_dead_node(production: Machines) -> None:
 
 def test_a_setting_takes_a_restart_only_if_a_reload_is_not_enough(production: Machines) -> None:
     production.run("echo 'cache2: conn-limit = 500' >>kiln-cluster/admin/cluster.conf")
-    assert "Replacing /etc/kiln/kiln.conf.\nkiln has reloaded" in run_printed(production, "kiln init --apply")
+    assert "Replacing /etc/kiln/kiln.conf.\nkiln is reloading" in run_printed(production, "kiln init --apply")
     production.wait_for("500", "kiln config running | grep ^conn-limit", on="cache2")
     assert restarts(production, "cache2") == []
 
@@ -171,11 +171,8 @@ def test_an_edited_cluster_of_the_previous_release_is_upgraded_and_converted(tmp
 @pytest.mark.parametrize("options", ["cache1 cache2=10.0.0.2 10.0.0.3", "--trusted-network 10.0.0.1 10.0.0.2 10.0.0.3"])
 def test_prometheus_scrapes_every_machine_with_the_written_configuration(tmp_path: Path, options: str) -> None:
     with running_machines(tmp_path) as machines:
-        run_printed(machines, f"kiln init {options} --memory 64")
-        assert "0.0.0.0:312" not in machines.run("ss -ltn", on="cache1") + machines.run("ss -ltn", on="web1")
-        description = "kiln-cluster/admin/cluster.conf"
-        machines.run(f"sed -i '/^monitoring/s/false/true/' {description}; echo 'web-server = web1' >>{description}")
-        run_printed(machines, "kiln init --apply")
+        run_printed(machines, f"kiln init {options} --memory 64 --no-backup --monitoring")
+        machines.run("echo 'web-server = web1' >>kiln-cluster/admin/cluster.conf; kiln init --apply")
         machines.wait_for("OK: All 3 nodes are serving, with 1 near node.", CHECK)
 
         folder = tmp_path / "kiln-cluster/prometheus"

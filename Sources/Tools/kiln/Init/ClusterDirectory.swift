@@ -44,10 +44,12 @@ struct ClusterDirectory {
         let founders = Founders(names: plan.nodes.map(\.name.text), count: plan.nodes.count)
         let description = ClusterDescription(plan, path: descriptionPath)
         let files = try ClusterSecrets.first(for: plan) + [description.file]
+        // The folders follow from the text, as they will at every later run.
+        let described = try description.plan()
         try FileBatch.run { batch throws(InitError) in
             try batch.create(folder: path)
             try batch.create(folder: adminPath, with: files)
-            _ = try rewrite(plan, WriteRecord(founders: founders), AccountsFile(), nil, &batch)
+            _ = try rewrite(described, WriteRecord(founders: founders), AccountsFile(), nil, &batch)
         }
     }
 

@@ -199,7 +199,7 @@ enum InstallScript {
 
         report() {
             case $action in
-            reload) state='has reloaded its files' ;;
+            reload) state='is reloading its files' ;;
             restart) state='has restarted' ;;
             *) state='is running' ;;
             esac
