@@ -155,10 +155,11 @@ def test_an_edited_cluster_of_the_previous_release_is_upgraded_and_converted(tmp
 
         (tmp_path / "kiln").unlink()
         (tmp_path / "kiln").symlink_to(ours)
+        for machine in ADDRESSES:
+            machines.run(f"mount --bind {ours} /usr/local/bin/kiln", on=machine)
         for node in NODES:
-            machines.run(f"mount --bind {ours} /usr/local/bin/kiln", on=node)
             machines.run(f"{BEGIN}kiln restart --server {node}; kiln backup --wait --server {node}")
-        machines.run(f"mount --bind {ours} /usr/local/bin/kiln; systemctl restart kiln-near", on="web1")
+        machines.run("systemctl restart kiln-near", on="web1")
         run_printed(machines, "kiln init --convert")
         assert restarts(machines, "cache1") == []
 
