@@ -108,6 +108,7 @@ def test_a_removed_node_leaves_every_list_and_never_becomes_a_founder_again(clus
     files = contents(cluster)
     assert [name for name, text in files.items() if "10.0.0.2" in text] == ["admin/previous/cache2.1/kiln.conf"]
     assert "# A comment." in files["admin/cluster.conf"] and "bootstrap-expect = 3" in files["cache1/kiln.conf"]
+    assert "KILN_SERVER='cache1:11211,10.0.0.3:11211'" in files["admin/env"]
     init(cluster.parent, "--add cache2")
     assert "bootstrap-expect" not in (cluster / "cache2/kiln.conf").read_text()
     apply(cluster, "bootstrap-expect = 3")

@@ -82,7 +82,7 @@ struct FolderContents {
         let folder = NextSteps.quoted(String(cString: absolute))
         let lines = [
             "# Load this file with `.` to point the kiln command at this cluster.",
-            "export KILN_SERVER='\(NextSteps.servers([plan.nodes[0]]))'",
+            "export KILN_SERVER='\(NextSteps.servers(plan.nodes))'",
         ]
         let login = [
             "export KILN_CLIENT_USER=admin", "export KILN_CLIENT_CA_FILE=\(folder)/ca.pem",
