@@ -24,7 +24,7 @@ enum ServeArguments {
         "verbose", "enable-shutdown", "disable-flush-all", "disable-dumping", "disable-watching",
         "disable-evictions", "daemon", "lock-memory", "enable-coredumps", "disable-cas",
         "enable-largepages", "enable-ssl", "enable-sasl", "license", "version", "help", "insecure",
-        "redact-keys", "wildcard-delete", "ignore-stopped-nodes",
+        "redact-keys", "wildcard-delete", "ignore-stopped-nodes", "keep-vote",
     ]
 
     /// Alternative option names that appear in memcached's help and manual.

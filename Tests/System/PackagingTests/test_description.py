@@ -305,6 +305,23 @@ def test_a_conversion_keeps_every_setting_and_account(old: Path) -> None:
     assert installed(apply(old)) == ["shop"]
 
 
+@pytest.mark.parametrize("change", ["rm admin/admin.password", "echo outdated >admin/admin.password"])
+def test_an_unconverted_directory_needs_no_current_admin_password(old: Path, change: str) -> None:
+    subprocess.run(change, shell=True, cwd=old, check=True)
+    init(old.parent, "--add c")
+    assert (old / "c/users").exists() and not (old / "c/admin.password").exists()
+
+
+def test_a_new_node_can_take_the_address_of_a_removed_one(cluster: Path) -> None:
+    assert "twice" in init(cluster.parent, "--remove cache2 --add cache2=10.0.0.9", 64)
+    assert "cache4" in installed(init(cluster.parent, "--remove cache2 --add cache4=10.0.0.2"))
+
+
+def test_monitoring_does_not_lock_out_the_tcp_clients_of_a_near_node(cluster: Path) -> None:
+    assert "notls:127.0.0.1" in apply(cluster, "monitoring = true", "near nodes: port = 11211", code=78)
+    assert "app" in installed(apply(cluster, "near nodes: listen = notls:127.0.0.1"))
+
+
 def test_an_unconverted_directory_gives_a_new_node_the_shared_edits(old: Path) -> None:
     before = contents(old)
     assert "were not copied: conn-limit" in init(old.parent, "--add c -m 64")

@@ -41,8 +41,8 @@ extension ControlPlaneInstance {
     /// Returns true if a member has crashed, and its backup nodes take over although it is back.
     ///
     /// Its new process has the items, but not the receipts of the writes that were in flight. It
-    /// returns as a previous owner, and gets the unchanged items back with its arcs. It keeps them if
-    /// they could not return, or if a backup node lacks some of their items.
+    /// returns as a previous owner, and gets the unchanged items back with its arcs. It keeps them
+    /// if they could not return, or if a backup node lacks some of their items.
     func isReplacedByBackups(_ member: Member, at now: Instant) -> Bool {
         guard hasHeir(member.id, bootID: member.bootID), let topology = state.topology,
             settings.movesItems, !state.operatorOverrides.isPaused,

@@ -57,6 +57,10 @@ struct ChangeOptions: ParsableArguments {
         if convert { return try convertFolders(in: directory, plan) }
         let removed = try remove.map { try Self.node(named: $0, in: plan) }
         var next = plan
+        // A new node may take a removed one's address. With its name it would count as a founder.
+        next.nodes.removeAll { old in
+            removed.contains(old) && !nodes.contains { $0.name == old.name }
+        }
         next.nodes += nodes
         try next.validate()
         guard directory.needsConversion else {

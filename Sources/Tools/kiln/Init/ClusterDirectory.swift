@@ -96,7 +96,8 @@ struct ClusterDirectory {
         let secrets = ClusterSecrets(folder: adminPath)
         let contents = FolderContents(
             plan: plan, founders: Founders(), secrets: secrets,
-            users: plan.isTrusted ? nil : try secrets.file(AccountsFile.fileName))
+            users: plan.isTrusted ? nil : try secrets.file(AccountsFile.fileName),
+            hasAdminPassword: knowsAdminPassword)
         try FileBatch.run { batch throws(InitError) in
             for node in nodes {
                 try batch.create(folder: folder(of: node), with: contents.folder(of: node).files)
@@ -104,6 +105,15 @@ struct ClusterDirectory {
             }
             try batch.replace(description.file, in: adminPath)
         }
+    }
+
+    /// True if admin.password can be read and matches its account, which 0.4.0 did not require.
+    private var knowsAdminPassword: Bool {
+        let path = "\(adminPath)/\(PlannedAccount.admin.passwordFile)"
+        guard let password = try? ClusterSecrets.lines(at: path).first,
+            let hashes = try? AccountsFile(path: usersPath).hashes[PlannedAccount.admin.name]
+        else { return false }
+        return hashes.contains { $0.matches(Array(password.utf8)) }
     }
 
     /// Adds a new certificate to each node's folder.

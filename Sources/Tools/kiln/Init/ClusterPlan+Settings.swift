@@ -102,6 +102,20 @@ extension ClusterPlan {
     /// no settings of their own.
     func checkSettings(_ founders: Founders, path: String) throws(InitError) {
         for scope in scopes { try settings[scope, default: []].check(path: path) }
+        for near in nearNodes where isMonitored {
+            let all = settings(of: near)
+            let hosts = all.values(of: "listen").flatMap { $0.split(separator: ",") }
+            let isPlain =
+                hosts.isEmpty
+                ? all.values(of: "port").isEmpty : hosts.allSatisfy { $0.hasPrefix("notls:") }
+            guard isPlain else {
+                throw .badFile(
+                    path: path,
+                    reason:
+                        "\(near.account.name): with monitoring, a near node's TCP port would ask for"
+                        + " Prometheus's certificate; add `near nodes: listen = notls:127.0.0.1`")
+            }
+        }
         let groups = [
             nodes.map { ($0.name.text, settings(of: $0, founders)) },
             nearNodes.map { ($0.account.name, settings(of: $0)) },

@@ -15,6 +15,8 @@ struct FolderContents {
     let secrets: ClusterSecrets
     /// The accounts file; nil on a trusted network.
     let users: NewFile?
+    /// False for a directory of 0.4.0 whose admin.password is missing or outdated.
+    var hasAdminPassword = true
 
     /// Returns all folders, with the administrator's first.
     func all() throws(InitError) -> [Folder] {
@@ -35,7 +37,10 @@ struct FolderContents {
         files.append(try secrets.file("cluster.key"))
         if let users {
             files.append(users)
-            files += try [secrets.file("ca.pem"), secrets.file(PlannedAccount.admin.passwordFile)]
+            files.append(try secrets.file("ca.pem"))
+            if hasAdminPassword {
+                files.append(try secrets.file(PlannedAccount.admin.passwordFile))
+            }
         }
         let names = files.map(\.name) + (plan.isTrusted ? [] : ["node.pem"])
         files.append(InstallScript.forCacheNode(installing: names))

@@ -83,8 +83,10 @@ enum InstallScript {
             case $1 in
             ca.pem | cluster.key) return 1 ;;
             "$settings")
-                if is_unconfigured || ! changed_options | grep -Evxq 'join|servers'; then
-                    return 0
+                if is_unconfigured; then return 0; fi
+                # Release 0.4.0 recorded no checksums, and left the lists of nodes behind.
+                if [ ! -e "/etc/kiln/.installed/$1" ]; then
+                    if ! changed_options | grep -Evxq 'join|servers'; then return 0; fi
                 fi
                 if changed_options | grep -xq node-name; then return 1; fi
                 ;;
@@ -219,6 +221,8 @@ enum InstallScript {
 
         # The first founders can only wait; the last one finds the others within a few attempts.
         try_request() {
+            result='No request was tried, because this folder has no admin.password.'
+            if [ -e users ] && [ ! -e admin.password ]; then return; fi
             result='It has stored a key.'
             if answer=$(ask set "kiln-install:$attempt" ok --ttl 10 2>&1); then return; fi
             result='It is waiting for the other founding nodes.'
