@@ -112,8 +112,9 @@ extension ClusterPlan {
                 throw .badFile(
                     path: path,
                     reason:
-                        "\(near.account.name): with monitoring, a near node's TCP port would ask for"
-                        + " Prometheus's certificate; add `near nodes: listen = notls:127.0.0.1`")
+                        "\(near.account.name): with monitoring, a near node's TCP port would ask"
+                        + " for Prometheus's certificate;"
+                        + " add `near nodes: listen = notls:127.0.0.1`")
             }
         }
         let groups = [
