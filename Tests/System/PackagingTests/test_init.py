@@ -182,7 +182,7 @@ def test_bad_input_writes_nothing(tmp_path: Path, arguments: str, code: int, mes
         (": >admin/cluster.key", "--add cache4", 78, "empty"),
         ("sed -i s/near-nodes/many/ admin/cluster.conf", "--add cache4", 78, "cluster.conf:4: unknown"),
         ("true", "--remove cache9", 64, "one of the cluster's nodes"),
-        ("true", "--remove cache1 --remove cache2 --remove 10.0.0.3", 78, "no nodes"),
+        ("true", "--remove cache1 --remove cache2 --remove 10.0.0.3", 64, "no nodes"),
         ("true", "--new-password shop", 64, "no such account"),
         (": >admin/cluster.conf", "--add cache4", 78, "no nodes"),
     ],
