@@ -159,6 +159,18 @@ struct ReserveTests {
         #expect(bed.missing(sessions) == sessions.count && bed.reserved.bytes == 0)
     }
 
+    @Test func aNewPrefixOfTooManyItemsDisplacesNoOthersBeforeMaintenance() {
+        let bed = WorkloadBed(limitBytes: 1 << 20)
+        let (sessions, pages) = (bed.sessions(percent: 140), (1...50).map { $0 << 8 })
+        let early = sessions.count * 6 / 7
+        for key in sessions[..<early] { bed.set(key, bytes: 400) }
+        for key in pages { bed.set(key, bytes: 400) }
+        bed.reserve()
+        for key in sessions[early...] { bed.set(key, bytes: 400, maintains: false) }
+        #expect(bed.missing(pages) == 0 && bed.reserved.bytes > bed.limitBytes / 2)
+        bed.checkInvariants()
+    }
+
     @Test("expired and flushed sessions leave the share to new ones", arguments: [false, true])
     func endedItemsGo(isFlushed: Bool) {
         let bed = WorkloadBed(limitBytes: 1 << 20)

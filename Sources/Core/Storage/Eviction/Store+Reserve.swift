@@ -120,10 +120,15 @@ extension Store {
 
     // MARK: Evicting
 
+    /// The steps of an unfinished count that precede each series of evictions.
+    private static let stepsBeforeEvicting = 16
+
     /// Begins a series of evictions that is to free `count` slots.
     mutating func beginEvictions(for count: Int) {
         guard reserve.isInUse else { return }
         reserve.allowance = Reserve.effort * max(count << slotShift, configuration.segmentBytes)
+        // Maintenance may be a tick away, and uncounted items seem to fit, however many they are.
+        for _ in 0..<Self.stepsBeforeEvicting { stepRecount() }
         chargeReserve()
     }
 
