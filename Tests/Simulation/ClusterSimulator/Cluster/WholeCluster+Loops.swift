@@ -102,7 +102,8 @@ extension WholeCluster {
     /// The lease as the loops see it, or as a planted bug makes them see it.
     func lease(of process: ClusterProcess) -> ServeLease {
         var lease = process.lease
-        if has(.noServeLease), lease.settled > 0 { lease.end = Instant(nanoseconds: .max) }
+        // The loops add waits to the lease's end, which must not overflow.
+        if has(.noServeLease), lease.settled > 0 { lease.end = Instant(nanoseconds: .max / 2) }
         if has(.settledIgnored) { lease.settled = .max }
         return lease
     }
