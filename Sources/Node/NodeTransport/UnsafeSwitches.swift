@@ -106,7 +106,8 @@ package struct UnsafeSwitches: OptionSet, Sendable {
     /// Returns the serve lease to use, which is unlimited with `servesWithoutLease`.
     package func lease(_ lease: ServeLease) -> ServeLease {
         guard contains(.servesWithoutLease) else { return lease }
-        return ServeLease(end: Instant(nanoseconds: .max), settled: .max, delivered: .max)
+        // The loops add waits to the lease's end, which must not overflow.
+        return ServeLease(end: Instant(nanoseconds: .max / 2), settled: .max, delivered: .max)
     }
 
     /// Returns the control plane settings to use, with short quarantines for `forgivesAtOnce`.
