@@ -7,6 +7,7 @@ import subprocess
 
 import pytest
 
+from blackbox.exits import has_succeeded
 from blackbox.servers import kiln_binary
 
 EPOLL_PWAIT2 = 441
@@ -34,7 +35,12 @@ def test_a_run_without_epoll_pwait2(reference, code):
     before = served()
     words = [kiln_binary(), "bench", "--server", reference.name, "--requests", "400", "--warmup", "0"]
     done = subprocess.run(
-        words, preexec_fn=lambda: refuse_call(EPOLL_PWAIT2, code), capture_output=True, timeout=120, check=False
+        words,
+        preexec_fn=lambda: refuse_call(EPOLL_PWAIT2, code),
+        capture_output=True,
+        text=True,
+        timeout=120,
+        check=False,
     )
-    assert done.returncode == 0, done.stderr
+    assert has_succeeded(done), done
     assert served() >= before + 400

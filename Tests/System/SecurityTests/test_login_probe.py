@@ -6,6 +6,7 @@ import threading
 import pytest
 
 from blackbox.cluster import run_kiln
+from blackbox.exits import has_succeeded
 from blackbox.servers import LOGIN, Server
 
 USER, PASSWORD = LOGIN.decode().split(" ")
@@ -59,7 +60,7 @@ def test_a_server_without_accounts_never_sees_the_password(kind):
     with Server(kind, "-m", "64", "-t", "1") as server, Recorder(server) as recorder:
         for words in (("set", "a", "b"), ("stats",), BENCH, (*BENCH, "--protocol", "binary")):
             done = run_kiln(*words, "--server", recorder.name, "--user", USER)
-            assert done.returncode == 0, (words, done.stderr)
+            assert has_succeeded(done), done
         sent = b"".join(recorder.sent)
         assert b"set a 0 0 1" in sent and PASSWORD.encode() not in sent
 
@@ -74,6 +75,6 @@ def test_a_server_with_accounts_gets_the_login(kind, tmp_path, monkeypatch):
         binary = [(*BENCH, "--protocol", "binary")] if kind == "kiln" else []
         for words in (("set", "a", "b"), BENCH, *binary):
             done = run_kiln(*words, "--server", server.name, "--user", "ann")
-            assert done.returncode == 0, (words, done.stderr)
+            assert has_succeeded(done), done
         with server.connect() as connection:
             assert (connection.get(b"a"), connection.get(b"login")) == (b"b", None)

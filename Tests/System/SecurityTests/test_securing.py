@@ -8,6 +8,7 @@ import urllib.request
 import pytest
 
 from blackbox.cluster import run_kiln
+from blackbox.exits import has_succeeded
 from blackbox.near import NearMember
 from blackbox.restarting import InstalledCluster, InstalledServer, refusal, restart
 from blackbox.servers import LOGIN, REPOSITORY
@@ -178,7 +179,7 @@ def test_kiln_logs_in_while_that_is_optional(lenient, monkeypatch):
     bench = ("bench", "load", "--time", "0.2", "--key-count", "10", "--clients", "1", "--protocol", "binary")
     for words in (("stats",), bench):
         before = int(lenient.statistics()["auth_cmds"])
-        assert run_kiln(*words, "--server", lenient.name, "--user", USER).returncode == 0
+        assert has_succeeded(run_kiln(*words, "--server", lenient.name, "--user", USER))
         assert int(lenient.statistics()["auth_cmds"]) > before
 
 
