@@ -74,6 +74,7 @@ private struct GuestOwner {
             precondition(pass.isLeaseLink && copy.reads <= 15)
             _ = rounds.acknowledge(copy, by: Self.guest, &sessions, at: now)
         case .forgotten(let session): sessions.confirmRecall(session, by: Self.guest)
+        case .prefixesDropped(let session): sessions.confirmPrefixes(session, by: Self.guest)
         case .release(let release):
             precondition(release.reads <= 15)
             for hash in release.hashes {

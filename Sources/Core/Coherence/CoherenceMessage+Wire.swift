@@ -23,6 +23,8 @@ extension CoherenceMessage {
         case .copy(let copy): writer.part(copy, field: 7)
         case .recall(let session): writer.presentVarint(session, field: 8)
         case .forgotten(let session): writer.presentVarint(session, field: 9)
+        case .prefixRecall(let recall): writer.part(recall, field: 50)
+        case .prefixesDropped(let session): writer.presentVarint(session, field: 51)
         case .hotKeys(let keys): writer.part(List(items: keys), field: 10)
         case .heat(let heat): writer.part(heat, field: 11)
         case .inquiry(let inquiry): writer.part(inquiry, field: 12)
@@ -74,6 +76,8 @@ extension CoherenceMessage {
             case 47: body = .release(try reader.part(field))
             case 48: body = .retained(try reader.part(field))
             case 49: body = .fillOfKeyAwaited((try reader.part(field) as Fetch).key)
+            case 50: body = .prefixRecall(try reader.part(field))
+            case 51: body = .prefixesDropped(session: try reader.varint(field))
             default: try reader.skip(field)
             }
         }
@@ -134,6 +138,16 @@ extension CoherenceMessage.Renewal: ProtobufMessage {
         try fields.varint(2, &session)
         try fields.zigZag(3, &clock.nanoseconds)
         try fields.bool(47, &isNear)
+        try fields.bool(48, &dropsPrefixes)
+    }
+}
+
+extension CoherenceMessage.PrefixRecall: ProtobufMessage {
+    package static var blank: Self { Self(session: 0, prefixes: []) }
+
+    package mutating func visit(_ fields: inout ProtobufFields) throws(ProtobufError) {
+        try fields.varint(1, &session)
+        try fields.bytes(2, &prefixes, limit: Self.limit, length: PrefixFlush.prefixLimit)
     }
 }
 

@@ -32,6 +32,10 @@ public struct CoherenceMessage: Equatable, Sendable {
         case recall(session: UInt64)
         /// The holder confirms that it has dropped all copies from a recalled session.
         case forgotten(session: UInt64)
+        /// The owner tells a near node to drop only the copies of flushed prefixes.
+        case prefixRecall(PrefixRecall)
+        /// The near node has dropped those copies, and its session continues.
+        case prefixesDropped(session: UInt64)
         /// The owner announces its hot keys and the nodes that should hold copies.
         case hotKeys([HotKey])
         /// A node tells an owner how many reads it has served for that owner's keys.
@@ -67,6 +71,8 @@ public struct CoherenceMessage: Equatable, Sendable {
         public var clock: Instant
         /// True if the holder is a near node that keeps its session when it acknowledges late.
         public var isNear = false
+        /// True if the holder answers a ``PrefixRecall``.
+        public var dropsPrefixes = false
 
         /// Creates a request.
         public init(bootID: UInt64, session: UInt64, clock: Instant) {
@@ -106,6 +112,28 @@ public struct CoherenceMessage: Equatable, Sendable {
             self.session = session
             self.id = id
             self.hash = hash
+        }
+    }
+
+    /// An owner's request to drop the copies of the keys with some prefixes.
+    public struct PrefixRecall: Equatable, Sendable {
+        /// The maximum number of prefixes; an owner recalls the whole session for more.
+        static let limit = 64
+
+        /// The read lease session in which the copies were fetched.
+        public var session: UInt64
+        /// The flushed prefixes.
+        public var prefixes: [[UInt8]]
+
+        /// Creates a request.
+        public init(session: UInt64, prefixes: [[UInt8]]) {
+            self.session = session
+            self.prefixes = prefixes
+        }
+
+        /// Returns true if a key has one of the prefixes.
+        public func covers(_ key: some Collection<UInt8>) -> Bool {
+            prefixes.contains { key.starts(with: $0) }
         }
     }
 

@@ -43,6 +43,22 @@ public struct ReadSessions: Sendable {
         public static let none = Grant(session: 0, nanoseconds: 0)
     }
 
+    /// A request that a holder drop copies.
+    public struct Recall: Equatable, Sendable {
+        /// The node to tell.
+        public let holder: NodeID
+        /// The session of the copies.
+        public let session: UInt64
+        /// The prefixes of the copies' keys; nil if the session ends with all its copies.
+        let prefixes: [[UInt8]]?
+
+        /// The message to send.
+        public var message: CoherenceMessage.Body {
+            prefixes.map { .prefixRecall(.init(session: session, prefixes: $0)) }
+                ?? .recall(session: session)
+        }
+    }
+
     private struct Session {
         var number: UInt64
         /// The time by which the holder has certainly stopped serving this session, on the owner's
@@ -63,7 +79,13 @@ public struct ReadSessions: Sendable {
         var link: LeaseLink?
         /// True if the session was open when it was recalled.
         var isRecalled = false
+        /// True if the holder can drop the copies of a prefix and keep the session.
+        var dropsPrefixes = false
+        /// The time of an unconfirmed recall of prefixes, which is also in ``overdue``.
+        var prefixesRecalledAt: Instant?
 
+        /// True if the holder may still serve copies that were recalled.
+        var isAwaited: Bool { isClosed || prefixesRecalledAt != nil }
         /// True if the session's expiry shows that a near node has made others wait for it.
         var isOwing: Bool { isRecalled ? link != nil : !isClosed && !overdue.isEmpty }
     }
@@ -92,7 +114,7 @@ public struct ReadSessions: Sendable {
     private let previousLeasesEnd: Instant
     private var bans: HolderBans
     /// The sessions that this node has recalled and that may still be in use.
-    private var recalled: [(holder: NodeID, session: UInt64)] = []
+    private var recalled: [Recall] = []
     /// The time that writes have waited for each holder.
     public private(set) var waits: [HolderWaits] = []
     /// False once the node has begun to restart in place.
@@ -187,10 +209,15 @@ public struct ReadSessions: Sendable {
         _ renewal: CoherenceMessage.Renewal, of holder: NodeID, at now: Instant,
         serveUntil: Instant, over link: LeaseLink? = nil
     ) -> CoherenceMessage.Body? {
-        renew(
-            holder, bootID: renewal.bootID, session: renewal.session, at: now,
-            serveUntil: serveUntil, isNear: renewal.isNear, over: link
-        ).map { .lease(.init(grant: $0, echo: renewal.clock)) }
+        guard
+            let grant = renew(
+                holder, bootID: renewal.bootID, session: renewal.session, at: now,
+                serveUntil: serveUntil, isNear: renewal.isNear, over: link)
+        else { return nil }
+        if renewal.dropsPrefixes, let (place, index) = find(grant.session, holder) {
+            holders[place].sessions[index].dropsPrefixes = true
+        }
+        return .lease(.init(grant: grant, echo: renewal.clock))
     }
 
     private func needsSession(_ place: Int, at now: Instant) -> Bool {
@@ -323,22 +350,50 @@ public struct ReadSessions: Sendable {
     public mutating func stopLending() { isLending = false }
 
     /// Closes all sessions and returns them, so that the caller can notify their holders.
+    public mutating func recallAll(at now: Instant) -> [Recall] { recall([[]], at: now) }
+
+    /// Recalls the copies of the keys with some prefixes; the empty prefix recalls all.
     ///
     /// A node calls this when it loses arcs or its items are invalidated. Other nodes must not rely
-    /// on that change until ``isRecallDone(at:)`` reports that all copies are gone.
-    public mutating func recallAll(at now: Instant) -> [(holder: NodeID, session: UInt64)] {
+    /// on that change until ``isRecallDone(at:)`` reports that the copies are gone.
+    ///
+    /// The owner knows only the hashes of copied keys, so every holder is told. A session continues
+    /// if its holder can drop prefixes, but for at most one lease until the holder has confirmed.
+    public mutating func recall(_ prefixes: [[UInt8]], at now: Instant) -> [Recall] {
+        observe(now)
         removeEnded(at: now)
+        let isPartial =
+            prefixes.count <= CoherenceMessage.PrefixRecall.limit && !prefixes.contains([])
         recalled.removeAll()
         for place in holders.indices {
             for index in holders[place].sessions.indices {
-                if !holders[place].sessions[index].isClosed {
-                    holders[place].sessions[index].isRecalled = true
+                var session = holders[place].sessions[index]
+                let continues = isPartial && session.dropsPrefixes && !session.isAwaited
+                if continues {
+                    session.prefixesRecalledAt = latest
+                    session.overdue.append(latest)
+                } else if !session.isClosed {
+                    (session.isRecalled, session.isClosed) = (true, true)
                 }
-                holders[place].sessions[index].isClosed = true
-                recalled.append((holders[place].id, holders[place].sessions[index].number))
+                holders[place].sessions[index] = session
+                recalled.append(
+                    Recall(
+                        holder: holders[place].id, session: session.number,
+                        prefixes: continues ? prefixes : nil))
             }
         }
         return recalled
+    }
+
+    /// Records that a holder has dropped the copies of the recalled prefixes.
+    ///
+    /// The confirmation needs no number, because a session has at most one such recall at a time.
+    public mutating func confirmPrefixes(_ session: UInt64, by id: NodeID) {
+        guard let (place, index) = find(session, id),
+            let since = holders[place].sessions[index].prefixesRecalledAt.take(),
+            let position = holders[place].sessions[index].overdue.firstIndex(of: since)
+        else { return }
+        holders[place].sessions[index].overdue.remove(at: position)
     }
 
     /// Records that a holder has dropped all copies of a session, after a recall or unasked.
@@ -347,16 +402,18 @@ public struct ReadSessions: Sendable {
         holders[place].sessions.remove(at: index)
     }
 
-    /// Returns true once all recalled sessions and all sessions of previous processes have ended.
+    /// Returns true once no recalled copy and no session of a previous process can be served.
     public mutating func isRecallDone(at now: Instant) -> Bool {
         observe(now)
-        while let last = recalled.last, end(of: last.session, last.holder, at: now) == nil {
-            recalled.removeLast()
-        }
-        assert(
-            recalled.last.map { mayKeep($0.holder, session: $0.session, at: now) } != true,
-            "a recalled session still gets copies")
+        while let last = recalled.last, !isAwaited(last) { recalled.removeLast() }
         return recalled.isEmpty && now >= previousLeasesEnd
+    }
+
+    private func isAwaited(_ recall: Recall) -> Bool {
+        guard let (place, index) = find(recall.session, recall.holder) else { return false }
+        let session = holders[place].sessions[index]
+        assert(session.isClosed || recall.prefixes != nil, "a recalled session still gets copies")
+        return session.isAwaited && latest < session.end
     }
 
     // MARK: Bookkeeping

@@ -191,6 +191,13 @@ public struct RemoteCopies: Sendable {
         }
     }
 
+    /// Returns the hashes of one owner's copies and fetches that a recall covers.
+    public func hashes(of owner: Int32, in recall: CoherenceMessage.PrefixRecall) -> [KeyHash] {
+        sortedHashes.filter { hash in
+            copies[Slot(hash)].map { $0.owner == owner && recall.covers($0.key) } ?? false
+        }
+    }
+
     /// Removes old copies, copies of ended sessions and timed-out fetches, to free their slots.
     ///
     /// - Parameters:

@@ -33,6 +33,8 @@ public struct TableInstaller: Sendable {
     private var next: TableUpdate?
     /// The newest table that all loops use; nil if they have none.
     public private(set) var topology: Topology?
+    /// The prefix flushes that came with that table.
+    private var flushes = ClusterFlushes()
     /// The epoch in which all shards issue versions.
     public private(set) var adoptedEpoch: UInt64 = 0
 
@@ -57,15 +59,18 @@ public struct TableInstaller: Sendable {
     /// - Parameters:
     /// - node: This node.
     /// - hasFlushedCopies: True if other nodes may hold copies of newly flushed items.
-    /// - Returns: True if all copies of this node's keys must be recalled, because an arc has moved
-    ///   away or items were invalidated.
-    public mutating func loopsFollow(of node: NodeID, hasFlushedCopies: Bool) -> Bool {
-        guard case .telling(let news) = state else { return false }
+    /// - Returns: The prefixes of the keys whose copies must be recalled. The empty prefix stands
+    ///   for all of this node's keys, because an arc has moved away or items were invalidated.
+    public mutating func loopsFollow(of node: NodeID, hasFlushedCopies: Bool) -> [[UInt8]] {
+        guard case .telling(let news) = state else { return [] }
         state = .recalling(news)
-        defer { topology = news.topology }
-        guard let topology, !hasFlushedCopies else { return true }
-        return topology.epoch != news.topology.epoch
-            && !topology.keepsAll(of: node, in: news.topology)
+        defer { (topology, flushes) = (news.topology, news.flushes) }
+        guard let topology,
+            topology.epoch == news.topology.epoch || topology.keepsAll(of: node, in: news.topology)
+        else { return [[]] }
+        guard hasFlushedCopies else { return [] }
+        let fresh = news.flushes.flushes.filter { $0.number > flushes.newest }
+        return fresh.isEmpty || news.flushes.gaps != flushes.gaps ? [[]] : fresh.map(\.prefix)
     }
 
     /// Records that the recall of copies is complete.

@@ -256,6 +256,23 @@ public struct RegionPart: ~Copyable {
         cursor = end % shape.buckets
     }
 
+    /// Evicts the copies under one read lease whose keys match `isMeant`.
+    public mutating func evictAll(of cell: Int, where isMeant: (UnsafeRawBufferPointer) -> Bool) {
+        for number in 0..<shape.buckets where count > 0 {
+            let bucket = buckets + number * Int(NEAR_BUCKET_BYTES)
+            for slot in 0..<Int(NEAR_BUCKET_WORDS) where word(bucket, slot) != 0 {
+                let item = item(bucket, slot)
+                let about = near_load_relaxed(item + Int(NEAR_ITEM_ABOUT))
+                let key = UnsafeRawBufferPointer(
+                    start: item + Int(NEAR_ITEM_BYTES), count: Int(near_about_key_bytes(about)))
+                guard Int(near_about_cell(about)) == cell, isMeant(key) else { continue }
+                noteEviction(bucket, slot)
+                change(bucket, slot, to: 0)
+                count -= 1
+            }
+        }
+    }
+
     /// Returns the copies that were evicted since the last call.
     public mutating func takeEvicted() -> [Eviction] { exchange(&evicted, with: []) }
 

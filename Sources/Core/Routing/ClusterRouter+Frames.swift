@@ -79,7 +79,8 @@ extension ClusterRouter {
             case .copy(let copy): copies.store(copy, writtenSince: ownBound, at: now)
             case .acknowledged(let copy):
                 if deferred.acknowledge(copy, by: sender, at: time) { runQueue(copy.hash) }
-            case .forgotten(let session): deferred.confirmRecall(session, by: sender, at: time)
+            case .forgotten, .prefixesDropped:
+                deferred.confirmRecall(message.body, by: sender, at: time)
             case .fillOver(let hash, wasHeld: true): fills.endings.note(hash)
             case .fillOver(let hash, wasHeld: false): fills.reads.leaseIsUnknown(hash, at: time)
             // A hot key query is answered on this link only if the peer has detection disabled.
@@ -146,8 +147,9 @@ extension ClusterRouter {
             return .copy(deferred.answer(fetch, of: sender, epoch: epoch, gate?.pointee, at: time))
         case .invalidation(let request): return copies.invalidate(request, of: sender, at: time)
         case .recall(let session): return copies.revoke(session, of: sender)
-        case .forgotten(let session):
-            deferred.confirmRecall(session, by: sender, at: time)
+        case .prefixRecall(let recall): return copies.drop(recall, of: sender, at: time)
+        case .forgotten, .prefixesDropped:
+            deferred.confirmRecall(message.body, by: sender, at: time)
             return nil
         case .fillAwaited(let hash):
             let isHeld = fills.endings.listen(hash, for: connection, in: host, at: time)

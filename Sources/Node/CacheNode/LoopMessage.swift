@@ -42,8 +42,8 @@ enum LoopMessage: Sendable {
     case explain([UInt8], then: @Sendable (String) -> Void)
     /// Invalidate all copies of these keys, which are no longer hot.
     case coolDown([KeyHash])
-    /// Tell these nodes that their read sessions have ended, so they must drop their copies.
-    case recall([(holder: NodeID, session: UInt64)])
+    /// Tell these holders to drop copies.
+    case recall([ReadSessions.Recall])
     /// Reset the counters that track a maximum.
     case resetMaxima
     /// Add the details of this node's items to the report and pass it to `then`.

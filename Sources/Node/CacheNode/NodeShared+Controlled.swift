@@ -56,9 +56,9 @@ extension NodeShared: ControlledNode {
             : coherence?.holders(of: hash) ?? []
     }
 
-    func recallCopies() {
+    func recallCopies(of prefixes: [[UInt8]]) {
         let time = clock.now
-        let sessions = coherence?.sessions.withLock { $0.recallAll(at: time) } ?? []
+        let sessions = coherence?.sessions.withLock { $0.recall(prefixes, at: time) } ?? []
         if !sessions.isEmpty { inboxes[0].post(.recall(sessions)) }
     }
 

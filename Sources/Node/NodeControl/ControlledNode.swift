@@ -44,9 +44,9 @@ package protocol ControlledNode: Sendable {
     /// Returns the nodes that should hold copies of a hot key; `isOwn` is true if this node owns
     /// it.
     func holders(of hash: UInt64, isOwn: Bool) -> [NodeID]
-    /// Starts invalidating all copies of this node's keys.
-    func recallCopies()
-    /// True once all copies invalidated by `recallCopies()` can no longer be served.
+    /// Starts invalidating the copies of this node's keys that have one of these prefixes.
+    func recallCopies(of prefixes: [[UInt8]])
+    /// True once all copies invalidated by `recallCopies(of:)` can no longer be served.
     var areCopiesRecalled: Bool { get }
     /// Cancels a pending delayed `flush_all`.
     func cancelFlush()

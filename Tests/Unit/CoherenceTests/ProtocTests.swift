@@ -73,6 +73,11 @@ import Testing
             ),
             ("recall: 2", .recall(session: 2)), ("forgotten: 2", .forgotten(session: 2)),
             (
+                #"prefix_recall { session: 2 prefixes: "a" }"#,
+                .prefixRecall(.init(session: 2, prefixes: [[97]]))
+            ),
+            ("prefixes_dropped: 2", .prefixesDropped(session: 2)),
+            (
                 "hot_keys { keys { hash: 2 holders: 3 holders: 4 } keys { hash: 5 } }",
                 .hotKeys([
                     .init(hash: KeyHash(value: 2), holders: [NodeID(3), NodeID(4)]),

@@ -148,8 +148,8 @@ extension RandomWalk {
     mutating func handOff() {
         guard mayServe else { return }
         isRecalling = true
-        for (holder, session) in sessions.recallAll(at: now) {
-            send(.recall(session: session), from: ann, to: holder)
+        for recall in sessions.recallAll(at: now) {
+            send(recall.message, from: ann, to: recall.holder)
         }
     }
 

@@ -25,7 +25,7 @@ import Testing
     /// The messages of near nodes, and the fields that only they set.
     private static let nearBodies: [CoherenceMessage.Body] = {
         var (renewal, copy) = (CoherenceMessage.Renewal(bootID: 1, session: 2, clock: at(3)), order)
-        (renewal.isNear, copy.reads) = (true, 15)
+        (renewal.isNear, renewal.dropsPrefixes, copy.reads) = (true, true, 15)
         let release = NearRelease(number: 1, session: 2, hashes: [0, .max])
         return [.renewal(renewal), .acknowledged(copy), .release(release), .retained(release)]
     }()
@@ -45,6 +45,8 @@ import Testing
             .copy(.init(number: 9, session: 300, key: [1, 2], item: bare)),
             .copy(.init(number: 9, session: 300, key: [1, 2])),
             .recall(session: 300), .recall(session: 0), .forgotten(session: .max),
+            .prefixRecall(.init(session: 3, prefixes: [[97, 58], [0]])),
+            .prefixesDropped(session: 0),
             .forgotten(session: 0),
             .hotKeys([]),
             .hotKeys([
@@ -72,7 +74,7 @@ import Testing
     @Test("there is a message of every kind to test with")
     func coversAllKinds() {
         let kinds = Self.bodies.map { String("\($0)".prefix { $0 != "(" }) }
-        #expect(Set(kinds).count == 19, "\(kinds)")
+        #expect(Set(kinds).count == 21, "\(kinds)")
     }
 
     @Test("what is cut off is an error, at every byte of every kind")

@@ -52,8 +52,8 @@ import Testing
         #expect(installer.copiesHaveEnded() == nil, "a loop uses the table before")
         #expect(installer.shardsFollow() == nil)
         #expect(installer.topology == nil)
-        let mustRecall = installer.loopsFollow(of: own, hasFlushedCopies: false)
-        #expect(mustRecall, "nothing is known of the time before")
+        let recalled = installer.loopsFollow(of: own, hasFlushedCopies: false)
+        #expect(recalled == [[]], "nothing is known of the time before")
         #expect(installer.topology == tables[0].topology && installer.adoptedEpoch == 0)
         #expect(installer.shardsFollow() == nil, "copies are still served")
         #expect(installer.copiesHaveEnded() == tables[0].topology.epoch)
@@ -62,24 +62,41 @@ import Testing
         #expect(installer.adoptedEpoch == tables[0].topology.epoch && !installer.isBusy)
     }
 
-    /// Goes through all steps with a table; returns true if copies had to end.
-    private mutating func install(_ news: TableUpdate, hasFlushedCopies: Bool = false) -> Bool {
+    /// Goes through all steps with a table; returns the prefixes whose copies had to end.
+    private mutating func install(
+        _ news: TableUpdate, hasFlushedCopies: Bool = false
+    ) -> [[UInt8]] {
         _ = installer.add(news)
-        let mustRecall = installer.loopsFollow(of: own, hasFlushedCopies: hasFlushedCopies)
+        let recalled = installer.loopsFollow(of: own, hasFlushedCopies: hasFlushedCopies)
         _ = installer.copiesHaveEnded()
         _ = installer.shardsFollow()
-        return mustRecall
+        return recalled
     }
 
     @Test("copies end only where this node loses something, or flushes have ended it")
     mutating func sparesCopies() throws {
         _ = install(tables[0])
         // Later flushes come under the same table: there is no epoch to adopt.
-        let isSpared = install(tables[0]) == false
-        #expect(isSpared && !installer.isBusy)
-        let endsWithFlushes = install(tables[0], hasFlushedCopies: true)
-        #expect(endsWithFlushes)
-        let endsWithItems = install(TableUpdate(try tables[0].topology.flushed()))
-        #expect(endsWithItems, "everything stored before is void")
+        let spared = install(tables[0])
+        #expect(spared.isEmpty && !installer.isBusy)
+        let withFlushes = install(tables[0], hasFlushedCopies: true)
+        #expect(withFlushes == [[]])
+        let withItems = install(TableUpdate(try tables[0].topology.flushed()))
+        #expect(withItems == [[]], "everything stored before is void")
+    }
+
+    @Test("only the new prefixes are recalled, unless this node may have missed a flush")
+    mutating func recallsNewPrefixes() {
+        let topology = tables[0].topology
+        func flushing(_ count: UInt8, gaps: UInt64 = 0) -> TableUpdate {
+            let all = (1...count).map { PrefixFlush([$0], number: UInt64($0), epoch: 1) }
+            return TableUpdate(
+                topology, flushes: ClusterFlushes(all, newest: UInt64(count), gaps: gaps))
+        }
+        _ = install(flushing(1))
+        let fresh = install(flushing(3), hasFlushedCopies: true)
+        #expect(fresh == [[2], [3]])
+        let afterGap = install(flushing(4, gaps: 1), hasFlushedCopies: true)
+        #expect(afterGap == [[]])
     }
 }

@@ -125,6 +125,38 @@ import Testing
 
     private var copies: Int { bench.host.regions.map(\.count).reduce(0, +) }
 
+    private func recall(_ prefix: String, of session: UInt64 = session) throws
+        -> CoherenceMessage.Body?
+    {
+        let request = CoherenceMessage.PrefixRecall(
+            session: session, prefixes: [Array(prefix.utf8)])
+        return try bench.hear(.prefixRecall(request), from: 1, over: bench.connect(isPeer: true))
+    }
+
+    @Test("a flush removes only the copies with its prefix")
+    func dropsAPrefix() throws {
+        try hold()
+        for other in ["other:", key + "-longer"] {
+            #expect(try recall(other) == .prefixesDropped(session: Self.session))
+            #expect(send(get) == hit)
+        }
+        #expect(try recall(String(key.prefix(1))) == .prefixesDropped(session: Self.session))
+        #expect(copies == 0 && send(get) == nil)
+    }
+
+    @Test("a flush cancels the fetches with its prefix")
+    func cancelsAPrefix() throws {
+        let request = try fetch()
+        #expect(try recall(key) == .prefixesDropped(session: Self.session))
+        try reply(to: request, hit + "END\r\n")
+        #expect(copies == 0)
+    }
+
+    @Test("a node confirms no flush for a session of its previous process")
+    func confirmsOnlyItsOwnSessions() throws {
+        #expect(try recall(key, of: Self.session - 1) == nil)
+    }
+
     @Test("the second read brings a copy, which only its account's region has")
     func admitsSecondRead() throws {
         try hold()

@@ -63,6 +63,8 @@ public struct NearFetches: Sendable {
     static let credits = -256 * price...8_192 * price
 
     private var pending: [UInt64: Pending] = [:]
+    /// The longest prefix of all keys that were ever fetched; nil before the first.
+    private var commonPrefix: [UInt8]?
     private var lastNumber: UInt64 = 0
     private var history: ReadHistory
     private var credit = -Self.credits.lowerBound
@@ -110,11 +112,28 @@ public struct NearFetches: Sendable {
         {
             return nil
         }
+        noteKey(new.fetch.key)
         var new = new
         new.fetch.number = nextNumber()
         pending[hash.value] = new
         statistics.fetches &+= 1
         return new.fetch
+    }
+
+    private mutating func noteKey(_ key: [UInt8]) {
+        guard let known = commonPrefix else { return commonPrefix = key }
+        if !key.starts(with: known) { commonPrefix = zip(known, key).prefix(while: ==).map(\.0) }
+    }
+
+    /// Returns false if no copy or fetch can have a recalled prefix, such as another application's.
+    public func mayHaveFetched(_ recall: CoherenceMessage.PrefixRecall) -> Bool {
+        guard let commonPrefix else { return false }
+        return recall.prefixes.contains { zip($0, commonPrefix).allSatisfy(==) }
+    }
+
+    /// Cancels the fetches from one owner that a recall covers, as they may bring flushed values.
+    public mutating func cancel(_ recall: CoherenceMessage.PrefixRecall, cell: Int32) {
+        pending = pending.filter { $0.value.cell != cell || !recall.covers($0.value.fetch.key) }
     }
 
     /// Ends the fetch that a grant answers and returns it, or returns nil if it was cancelled.

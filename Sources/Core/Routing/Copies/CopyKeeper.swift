@@ -37,7 +37,7 @@ struct CopyKeeper: ~Copyable {
     private var choice: ReadChoice
     /// The time at which the next lease has to be renewed.
     var nextRenewal = Instant(nanoseconds: 0)
-    private var idleRenewals = IdleRenewals()
+    private(set) var idleRenewals = IdleRenewals()
     /// True on a guest, whose renewals stand in for a serve lease even if it keeps no copies.
     private let isGuest: Bool
     /// True during a stop or a restart in place, in which the node asks for no read leases.
@@ -193,6 +193,26 @@ struct CopyKeeper: ~Copyable {
         }
     }
 
+    /// Drops the copies of flushed prefixes and cancels their fetches, and returns the reply.
+    ///
+    /// A node with too many copies to search gives up the whole session instead.
+    func drop(
+        _ recall: CoherenceMessage.PrefixRecall, of owner: NodeID, at now: Instant
+    ) -> CoherenceMessage.Body? {
+        let cell = host.useLeases(of: owner) {
+            $0.wereGiven(recall.session, by: owner) ? $0.slot(of: owner) : nil
+        }
+        guard let cell, near?.drop(recall, cell: cell) != false else {
+            return revoke(recall.session, of: owner)
+        }
+        host.forEach { shard in
+            for hash in shard.remoteCopies.hashes(of: cell, in: recall) {
+                shard.removeCopy(hash, at: now)
+            }
+        }
+        return .prefixesDropped(session: recall.session)
+    }
+
     // MARK: Leases
 
     /// The time of the next read lease renewal, or nil if this node needs no leases.
@@ -226,7 +246,11 @@ struct CopyKeeper: ~Copyable {
         let now = forwarder.now
         let bootID = forwarder.bootID
         nextRenewal = now + Interval(nanoseconds: ReadSessions.renewalInterval)
-        if isGuest, let end = idleRenewals.postponement(after: host.clientRequests, at: now) {
+        if isGuest,
+            let end = idleRenewals.postponement(
+                after: host.clientRequests, leaseEnd: host.lease.end,
+                hearsAllOwners: forwarder.hearsAllOwners, at: now)
+        {
             nextRenewal = min(nextRenewal, end)
             return
         }
@@ -251,6 +275,7 @@ struct CopyKeeper: ~Copyable {
             nextRenewal = min(nextRenewal, next)
             guard var renewal else { continue }
             renewal.isNear = cell != nil
+            renewal.dropsPrefixes = renewal.isNear
             forwarder.sendMessage(.renewal(renewal), toLender: member.id)
             if isGuest { forwarder.awaitLease(from: member.id, host) }
         }

@@ -64,10 +64,14 @@ struct DeferredCommands: ~Copyable {
         }
     }
 
-    /// Records that a holder has dropped the copies of a recalled session.
-    func confirmRecall(_ session: UInt64, by holder: NodeID, at now: Instant) {
+    /// Records that a holder has dropped the copies of a recalled session, or of its prefixes.
+    func confirmRecall(_ answer: CoherenceMessage.Body, by holder: NodeID, at now: Instant) {
         let isDone = host.useSessions(at: now) { sessions in
-            sessions.confirmRecall(session, by: holder)
+            switch answer {
+            case .forgotten(let session): sessions.confirmRecall(session, by: holder)
+            case .prefixesDropped(let session): sessions.confirmPrefixes(session, by: holder)
+            default: assertionFailure("a message that answers no recall")
+            }
             return sessions.isRecallDone(at: now)
         }
         if isDone { host.notify(.copiesRecalled) }

@@ -21,6 +21,8 @@ internal import Primitives
 struct NearKeeper {
     /// The maximum number of hot keys that are remembered as too large for a region.
     static let largeLimit = 64
+    /// The most copies that are searched for a flushed prefix, in some tens of milliseconds.
+    static let searchLimit = 1 << 18
     /// The least time between two rounds of ``tend(_:_:)``.
     private static let tendInterval = Interval.milliseconds(150)
     /// The rounds of ``tend(_:_:)`` that one pass over a region takes, which is about 30 s.
@@ -197,6 +199,23 @@ struct NearKeeper {
             fetches.invalidate(hash, wasRead: reads > 0)
             return reads
         }
+    }
+
+    /// Removes one owner's copies of flushed prefixes, and cancels their fetches.
+    ///
+    /// - Returns: False, without a change, if there are too many copies to search.
+    func drop(_ recall: CoherenceMessage.PrefixRecall, cell: Int32) -> Bool {
+        guard near.useFetches({ $0.mayHaveFetched(recall) }) else { return true }
+        var count = 0
+        near.forEachRegion { $0.forEachPart { count += $0.count } }
+        guard count <= Self.searchLimit else { return false }
+        // A fetch that begins after this reads its item after the flush, so the lock may be freed.
+        near.useFetches { $0.cancel(recall, cell: cell) }
+        near.forEachRegion { region in
+            region.forEachPart { $0.evictAll(of: Int(cell)) { recall.covers($0) } }
+        }
+        RegionHeader.settle()
+        return true
     }
 
     /// Removes the copies of a key that a command is about to change, and says so in its frame.

@@ -318,6 +318,9 @@ struct OpenLink: ~Copyable {
         if clockDistance.needsRefresh(at: now) { askForTime(at: now, epoch: epoch, &output) }
     }
 
+    /// Puts off the next clock probe of a lease link, which has no requests that need a deadline.
+    mutating func skipClockProbe(at now: Instant) { timeAskedAt = now }
+
     /// The time at which the peer has to be asked for its clock again.
     var refreshDue: Instant {
         let last = max(clockDistance.comparedAt, timeAskedAt ?? clockDistance.comparedAt)

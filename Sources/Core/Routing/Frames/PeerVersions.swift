@@ -19,8 +19,10 @@ public enum PeerVersions {
     public static let guests: UInt16 = 20
     /// The version in which an owner passes a guest's link on, and a guest reports that it stops.
     public static let tunnels: UInt16 = 21
+    /// The version in which a near node can drop the copies of a prefix; its renewals say so.
+    public static let prefixRecalls: UInt16 = 22
     /// The newest version that this release supports; each new message gets a named number here.
-    public static let latest = tunnels
+    public static let latest = prefixRecalls
 
     /// Negotiates the version to use with the sender of `hello`.
     ///

@@ -7,7 +7,7 @@
 // 3. An empty `table` frame announces a new table, and asks for one. A guest's first table comes
 //    from a node with a serve lease.
 // 4. A guest hears only of the hot keys that it may copy.
-import Coherence
+public import Coherence
 public import DataPlane
 import Placement
 public import Primitives
@@ -98,10 +98,10 @@ extension ClusterRouter {
     }
 
     /// Tells the holders of recalled sessions to drop their copies.
-    public mutating func recall(_ sessions: [(holder: NodeID, session: UInt64)]) {
-        for (holder, session) in sessions {
+    public mutating func recall(_ recalls: [ReadSessions.Recall]) {
+        for recall in recalls {
             forwarder.sendMessage(
-                .recall(session: session), to: holder, of: session, host, &responder)
+                recall.message, to: recall.holder, of: recall.session, host, &responder)
         }
     }
 
@@ -118,9 +118,9 @@ extension ClusterRouter {
         case .acknowledged(let copy):
             guard host.useSessions({ $0.link(of: copy.session, guest) }) == link else { break }
             if deferred.acknowledge(copy, by: guest, at: now.instant) { runQueue(copy.hash) }
-        case .forgotten(let session):
+        case .forgotten(let session), .prefixesDropped(let session):
             guard host.useSessions({ $0.link(of: session, guest) }) == link else { break }
-            deferred.confirmRecall(session, by: guest, at: now.instant)
+            deferred.confirmRecall(body, by: guest, at: now.instant)
         case .fetch(let fetch) where !guests.hotKeys.contains(fetch.key):
             return .copy(.init(number: fetch.number, session: fetch.session, key: fetch.key))
         case .heat(let heat): host.notify(.guest(.heat(heat)))

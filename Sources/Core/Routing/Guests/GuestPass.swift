@@ -64,7 +64,8 @@ public struct GuestPass: Equatable, Sendable {
         case .acknowledged(var copy) where isLeaseLink:
             copy.reads = min(copy.reads, Self.readLimit)
             return .acknowledged(copy)
-        case .forgotten where isLeaseLink, .fillGivenUp where mayRead: return body
+        case .forgotten where isLeaseLink, .prefixesDropped where isLeaseLink: return body
+        case .fillGivenUp where mayRead: return body
         case .release(var release):
             release.reads = min(release.reads, Self.readLimit)
             return .release(release)

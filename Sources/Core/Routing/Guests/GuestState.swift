@@ -59,7 +59,15 @@ extension Forwarder {
         if link.pointee.state.open?.pointee.watch.isDoubted == true {
             for loop in 0..<host.loops { host.notify(.mail(.doubt(owner), loop: loop)) }
         }
+        link.pointee.state.open?.pointee.skipClockProbe(at: now)
         doubt(link)
+    }
+
+    /// True if every lease link is open, and has answered the last renewal.
+    var hearsAllOwners: Bool {
+        links.leaseNumbers.allSatisfy { number in
+            links[number].map { $0.pointee.state.open?.pointee.watch.isDoubted == false } ?? true
+        }
     }
 
     /// Probes a link until its peer is heard, unless that is restarting in place.
@@ -80,12 +88,11 @@ extension ClusterRouter {
         var answer: CoherenceMessage.Body?
         switch message.body {
         case .lease(let lease):
-            host.notify(
-                .guest(
-                    .serves(owner, until: min(lease.echo, now.instant) + GuestMembership.leaseTime))
-            )
+            let end = min(lease.echo, now.instant) + copies.idleRenewals.leaseTime
+            host.notify(.guest(.serves(owner, until: end)))
         case .invalidation(let copy): answer = copies.invalidate(copy, of: owner, at: now.instant)
         case .recall(let session): answer = copies.revoke(session, of: owner)
+        case .prefixRecall(let recall): answer = copies.drop(recall, of: owner, at: now.instant)
         case .hotKeys: _ = host.handle(message)
         default: break
         }

@@ -69,9 +69,9 @@ public struct RouterRestart {
             sessions.stopLending()
             return sessions.recallAll(at: now)
         }
-        for (holder, session) in recalled {
+        for recall in recalled {
             forwarder.sendMessage(
-                .recall(session: session), to: holder, of: session, host, &responder)
+                recall.message, to: recall.holder, of: recall.session, host, &responder)
         }
     }
 

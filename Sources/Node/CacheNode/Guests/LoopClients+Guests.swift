@@ -18,7 +18,7 @@ final class AcceptedGuest {
 }
 
 extension LoopClients {
-    /// The silence after which a link is closed; even an idle one asks for the time every 5 s.
+    /// The silence after which a link is closed; even an idle one sends something every 5 s.
     private static let guestTimeoutSeconds: UInt32 = 20
 
     /// Answers `kiln guest`; `isLast` is false if more input follows the command.

@@ -320,9 +320,8 @@ final class ControlThread {
         guard case .telling = tables.state else { return finishInstalling() }
         let hasFlushedCopies = cluster.hasFlushedCopies.exchange(
             false, ordering: .acquiringAndReleasing)
-        if tables.loopsFollow(of: instance.id, hasFlushedCopies: hasFlushedCopies) {
-            node.recallCopies()
-        }
+        let prefixes = tables.loopsFollow(of: instance.id, hasFlushedCopies: hasFlushedCopies)
+        if !prefixes.isEmpty { node.recallCopies(of: prefixes) }
         endRecall()
     }
 

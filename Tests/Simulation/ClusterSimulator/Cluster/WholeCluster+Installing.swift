@@ -99,12 +99,12 @@ extension WholeCluster {
         }
         if has(.installedTooEarly) { try step(installed(process), on: index) }
         guard process.loops.allSatisfy({ $0.newsTaken == process.newsCount }) else { return }
-        let mustRecall = process.tables.loopsFollow(
+        let prefixes = process.tables.loopsFollow(
             of: nodes[index].id, hasFlushedCopies: process.hasFlushedCopies)
         if process.hasFlushedCopies { world.coverage.add(.flushedCopies) }
         process.hasFlushedCopies = false
-        if mustRecall {
-            recallCopies(process, index)
+        if !prefixes.isEmpty {
+            recallCopies(of: prefixes, process, index)
         } else {
             world.coverage.add(.recallsSpared)
         }
@@ -124,12 +124,15 @@ extension WholeCluster {
             epoch: process.table?.epoch ?? 0, flush: process.news?.flushes.newest ?? 0)
     }
 
-    /// Ends all sessions, so that copies made under an older table can no longer be served.
-    private mutating func recallCopies(_ process: ClusterProcess, _ index: Int) {
+    /// Recalls the copies that a new table or flush has made stale.
+    private mutating func recallCopies(
+        of prefixes: [[UInt8]], _ process: ClusterProcess, _ index: Int
+    ) {
         let address = LoopAddress(machine: index, bootID: process.bootID, loop: 0)
-        for (holder, session) in process.memory.sessions.recallAll(at: clock(of: index)) {
+        for recall in process.memory.sessions.recall(prefixes, at: clock(of: index)) {
             world.coverage.add(.recalls)
-            process.loops[0].router.recall([(holder, session)])
+            if case .prefixRecall = recall.message { world.coverage.add(.prefixRecalls) }
+            process.loops[0].router.recall([recall])
         }
         wake(address, after: 1_000)
     }

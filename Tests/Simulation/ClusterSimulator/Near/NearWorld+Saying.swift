@@ -78,8 +78,8 @@ extension NearWorld {
                 present.shard.peek(Self.name($0), notBefore: .lowest, at: clock(owner))?.value
             }
             try install(nextTable ?? table, on: owner)
-            for (holder, session) in present.host.memory.sessions.recallAll(at: now) {
-                present.router.sendMessage(.recall(session: session), to: holder)
+            for recall in present.host.memory.sessions.recallAll(at: now) {
+                present.router.sendMessage(recall.message, to: recall.holder)
             }
         } else if random.chance(permille: 10) {
             let key = random.below(Self.keyCount)

@@ -44,7 +44,7 @@ public enum CoverageEvent: Int, CaseIterable, Sendable {
     case copyMessages, readLeases, fetches, fetchesRefused, copiesKept, copiesLent, copyReads
     case holderReads, hotReads, hotReadsOfCopies, hotReadsOfRegions
     case orders, commandsQueued, queuedRefused, roundsSuspended, recalls
-    case recallsSpared, leasesOutlived, clocksReadEarly, evictedItemsDeleted
+    case prefixRecalls, recallsSpared, leasesOutlived, clocksReadEarly, evictedItemsDeleted
     // Near nodes' copies.
     case nearFetches, nearReads, knownMisses, ownCopiesReleased, copiesReleased, releasesOvertaken
     case copiesUnprofitable, directoriesFull, leasesWithheld, nearCopiesExpired
@@ -194,6 +194,6 @@ extension CoverageEvent {
     /// The events that runs with guests must meet.
     public static let guests: [CoverageEvent] = [
         .guestsStarted, .guestsCloned, .guestsKilled, .guestsStopped, .guestsPaused,
-        .guestLinksLost, .guestCopies, .guestsInterrupted, .tunnelsOpened,
+        .guestLinksLost, .guestCopies, .guestsInterrupted, .tunnelsOpened, .prefixRecalls,
     ]
 }

@@ -262,6 +262,7 @@ extension WholeCluster {
             stop(guest.index, losingPower: false, forHowLong: 0)
             try awaitGuests()
             try drillNetwork(of: guest)
+            try drillFlushes(of: guest)
         }
         for node in nodes.guests {
             node.guest?.isRetired = true

@@ -1,0 +1,49 @@
+"""A flush of a prefix costs near nodes only the copies with that prefix."""
+
+import os
+import signal
+import sys
+from contextlib import ExitStack
+
+import pytest
+
+from blackbox.cluster import Cluster
+from blackbox.guests import PATIENCE_SECONDS, Guest, SecureCluster, key_of_each_owner
+from blackbox.waiting import wait_until
+
+
+def test_a_flush_spares_other_applications_and_other_prefixes(tmp_path):
+    accounts = {"shop": "prefix=shop:", "blog": "prefix=blog:"}
+    with SecureCluster(tmp_path, 2, accounts) as cluster, ExitStack() as stack:
+        shop, blog = (stack.enter_context(cluster.guest(name)) for name in accounts)
+        products, posts, pages = (key_of_each_owner(cluster, start) for start in ("shop:", "blog:post", "blog:page"))
+        held = [(shop, key) for key in products] + [(blog, key) for key in posts + pages]
+
+        def spares_the_rest():
+            for guest, key in held:
+                guest.hold(guest, key, b"1")
+            blog.verb("flush blog:post*")
+            assert [blog.copy(key) for key in posts] == [blog.get(key) for key in posts] == [None] * len(posts)
+            return all(guest.copy(key) == b"1" for guest, key in held if key not in posts)
+
+        # A near node that gets no CPU for half a second loses its copies, with or without a flush.
+        wait_until(spares_the_rest, "the other copies stay", PATIENCE_SECONDS)
+
+
+def test_a_flush_outwaits_a_stopped_near_node():
+    with Cluster([1]) as cluster, Guest(cluster.nodes[0].name) as guest:
+        guest.hold(guest, "blog:1", b"1")
+        guest.process.send_signal(signal.SIGSTOP)
+        cluster.nodes[0].verb("flush blog:*")
+        assert guest.copy("blog:1") is None
+
+
+@pytest.mark.timed
+def test_a_near_node_of_the_previous_release_loses_its_session():
+    launcher = "import os, sys; os.execv(sys.argv[1], [sys.argv[1], *sys.argv[3:]])"
+    previous = (sys.executable, "-c", launcher, os.environ["KILN_FORMER_BINARY"])
+    with Cluster([1]) as cluster, Guest(cluster.nodes[0].name, wrapper=previous) as guest:
+        for key in ("blog:1", "shop:1"):
+            guest.hold(guest, key, b"1")
+        cluster.nodes[0].verb("flush blog:*")
+        assert [guest.copy("blog:1"), guest.copy("shop:1"), guest.get("shop:1")] == [None, None, b"1"]
