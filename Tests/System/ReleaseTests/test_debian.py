@@ -23,6 +23,11 @@ def test_lintian_finds_no_errors_in_the_release(package: Path) -> None:
     subprocess.run(["lintian", "--allow-root", "--fail-on", "error", package], check=True, timeout=300)
 
 
+def test_the_package_needs_only_the_glibc_of_rhel_9(package: Path) -> None:
+    depends = subprocess.check_output(["dpkg-deb", "--field", package, "Depends"], text=True)
+    assert "libc6 (>= 2.34)" in depends, depends
+
+
 def test_the_package_comes_changes_and_goes(debian: Debian, package: Path, former_package: Path) -> None:
     for name, file in {"new.deb": package, "former.deb": former_package}.items():
         shutil.copy(file, debian.root / "root" / name)
