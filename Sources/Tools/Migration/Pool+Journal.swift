@@ -16,6 +16,8 @@ extension Pool {
     /// The number of markers in a cluster, which show that a move had begun, and from which
     /// servers, even if the node with the journal was lost.
     private static let markerCount = 12
+    /// The CAS in the reply to a set that was sent to a lost node, and then deleted by Kiln.
+    private static let lateCAS: UInt64 = 1
 
     static func isJournal(_ key: [UInt8]) -> Bool { key.starts(with: journalKey) }
 
@@ -77,10 +79,10 @@ extension Pool {
         let (markers, tags) = (markers, Array(poolTags.joined(separator: " ").utf8))
         meter.own.stores += markers.count
         append(Self.journalKey)
-        meter.own.misses += markers.count
+        meter.unanswered += markers.count
         for marker in markers {
             servers[0].link.begin("ms ", marker[...], .text, length: tags.count)
-            servers[0].link.append(" T", Self.journalSeconds)
+            servers[0].link.append(" c T", Self.journalSeconds)
             servers[0].link.end(value: tags)
         }
         for _ in 0...markers.count { _ = try awaitStore() }
@@ -100,18 +102,19 @@ extension Pool {
         meter.own.stores += 1
         let (link, value) = (servers[0].link, Array(meter.record.utf8))
         link.begin("ms ", key[...], .text, length: value.count)
-        link.append(isAdd ? " ME T" : " T", Self.journalSeconds)
+        link.append(isAdd ? " ME c T" : " c T", Self.journalSeconds)
         link.end(value: value)
         // Kiln deletes the key if it cannot execute a set, which must not look like a client.
-        if !isAdd { meter.own.misses += 1 }
+        if !isAdd { meter.unanswered += 1 }
     }
 
     private func awaitStore(isAdd: Bool = false) throws(MigrationError) -> Bool {
         let line = try servers[0].link.line()
         // A full node with -M refuses the journal, which must not keep deletes from being sent.
         let isRefused = line.equals("NS") || line.after("SERVER_ERROR out of memory") != nil
-        guard isRefused || line.equals("HD") else { throw servers[0].link.failure(line) }
-        if !isAdd && !line.equals("NS") { meter.own.misses -= 1 }
+        let cas = line.after("HD c")?.number
+        guard isRefused || cas != nil else { throw servers[0].link.failure(line) }
+        if !isAdd && !line.equals("NS") && cas != Self.lateCAS { meter.unanswered -= 1 }
         // Start over once the key has an owner, so that the delete is counted as this process's.
         if !isAdd && line.equals("NS") && !meter.hasClientWrites {
             throw .serversChanged(KilnCluster.unsettled)

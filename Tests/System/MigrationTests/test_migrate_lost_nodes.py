@@ -1,12 +1,17 @@
 """`kiln migrate` while a Kiln node is away and may come back with its items."""
 
+import os
 import signal
+
+import pytest
 
 from blackbox.cluster import Cluster, Node
 from blackbox.keeping import Keeper
 from blackbox.migration import Item, Migration, write_items
+from blackbox.network import NetworkCluster, reason_to_skip
 from blackbox.pausing import pause, resume
 from blackbox.rollout import PoolClient
+from blackbox.servers import Server
 from blackbox.waiting import wait_until
 from test_crossings import SWITCHES, await_following
 
@@ -67,6 +72,29 @@ def test_a_memory_file_brings_back_no_stale_copy_even_after_kiln_forget(pool, st
     assert again.wait() == 0, again.errors
     cluster.restart(2)
     assert_nothing_returns(cluster, survivors)
+
+
+def test_copying_continues_after_a_write_of_the_command_was_sent_to_a_lost_node(stack, tmp_path):
+    """The command still reaches the node, so it keeps writing its journal through another one."""
+    if reason := reason_to_skip():
+        pytest.skip(reason)
+    key_file = tmp_path / "key"
+    key_file.touch(0o600)
+    key_file.write_text(os.urandom(32).hex())
+    cluster = stack.enter_context(NetworkCluster(3, key_file))
+    stack.enter_context(cluster.network.inside())
+    pool = [stack.enter_context(Server("memcached", "-t", "1"))]
+    PoolClient(pool).write(dict.fromkeys(KEYS, Item(b"old")))
+    run = stack.enter_context(Migration(pool, cluster.nodes[0], "--quiet-time", "600"))
+    run.await_phase("following")
+    cluster.network.cut([2], [0, 1])
+    run.await_message("reconnecting")
+
+    def is_copied_again():
+        assert "may have written" not in run.errors and "has stopped" not in run.errors, run.errors
+        return len(PoolClient(cluster.nodes[:1]).read(KEYS)) == len(KEYS)
+
+    wait_until(is_copied_again, lambda: run.errors, 90)
 
 
 def test_a_dump_lists_the_items_that_a_node_is_still_loading(tmp_path):
