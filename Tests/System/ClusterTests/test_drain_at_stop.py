@@ -72,6 +72,23 @@ def test_the_log_says_what_a_stop_has_lost(manager: socket.socket) -> None:
         assert left and left[1] == "100" and int(left[2]) <= 5, source.log()
 
 
+@pytest.mark.parametrize("has_files", [False, True])
+def test_a_node_whose_drain_is_paused_takes_over_from_the_only_voter(tmp_path: Path, has_files: bool) -> None:
+    class Pair(Cluster):
+        def launch(self, number: int, flags: list[str]) -> Node:
+            return Node(*flags, *["--keep-vote", "--save-to", str(tmp_path / f"items{number}")] * has_files)
+
+    with Pair([1, 1]) as cluster:
+        voter, other = cluster.nodes
+        voter.verb("rebalance pause")
+        voter.verb("drain n1")
+        voter.process.terminate()
+        assert voter.process.wait(30) == 0
+        wait_until(lambda: other.verb("members")["leader"] == "n1", other.log)
+        with other.connect() as client:
+            wait_until(lambda: client.set(b"key", b"value") == b"STORED", other.log)
+
+
 @pytest.mark.timed
 @pytest.mark.parametrize("flags", [(), ("--drain-timeout", "10")], ids=["default", "explicit"])
 def test_only_the_default_timeout_grows_while_items_move(manager: socket.socket, flags: tuple[str, ...]) -> None:

@@ -63,7 +63,7 @@ extension ControlPlaneInstance {
         // The table is outdated until the log is replayed, which follows an election at once.
         let isReplaying = raft.leader != nil && appliedIndex < history?.end ?? 0
         if isReplaying && now < leaving.deadline { return }
-        if now < leaving.undrainsUntil, let member = drainedSuccessor {
+        if now < leaving.undrainsUntil, let member = drainedSuccessor ?? pausedSuccessor {
             return proposeToLeave(.steer(.keep(member)), at: now, &effects)
         }
         let mayHandOff = !state.operatorOverrides.isPaused && now < leaving.deadline
@@ -125,6 +125,21 @@ extension ControlPlaneInstance {
             }
             let weight = overrides.weight(of: member.id) ?? Int(known.metadata.weight)
             return weight > 0 && known.status == .alive && known.bootID == member.bootID
+        }
+        return successor?.id
+    }
+
+    /// An owner whose drain is held up by a pause, and must end so that it can take the only vote.
+    private var pausedSuccessor: NodeID? {
+        let (overrides, owners) = (state.operatorOverrides, otherLiveOwners)
+        guard overrides.isPaused, raft.configuration.voters == [id],
+            owners.allSatisfy({ isDraining($0.id) }),
+            // A lingering node drains itself, and only `keepsVote` marks such a drain as a stop.
+            settings.stop.keepsVote || settings.stop.lingerMilliseconds == 0
+        else { return nil }
+        let successor = owners.first { owner in
+            leaderState?.entry(owner.id)?.hasDisk == true
+                && !overrides.drains.contains { $0.member == owner.id && $0.isStop }
         }
         return successor?.id
     }
