@@ -166,6 +166,20 @@ import Testing
         #expect(answer == .forgotten(session: session) && read(key) != nil)
     }
 
+    @Test("a recall of a prefix ends the copies in shards, where a near node keeps large values")
+    func dropsAPrefix() throws {
+        let (key, session) = try hold()
+        for prefix in ["other:", key] {
+            #expect(read(key) == nil)
+            let recall = CoherenceMessage.PrefixRecall(
+                session: session, prefixes: [Array(prefix.utf8)])
+            let answer = try bench.hear(
+                .prefixRecall(recall), from: 1, over: bench.connect(isPeer: true))
+            #expect(answer == .prefixesDropped(session: session))
+        }
+        #expect(read(key) != nil)
+    }
+
     @Test("others read from the owner and from all holders, if the read comes alone")
     func asksHolders() throws {
         let key = try bench.key(of: 1)
