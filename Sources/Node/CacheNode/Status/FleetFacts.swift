@@ -26,15 +26,18 @@ struct FleetFacts {
     /// Merges this node's connected guests with the notes of all owners.
     init(connected: [GuestBook.Entry], notes: [(owner: String, note: GuestNote)]) {
         guests = connected.map { .init(id: $0.id, name: $0.machine.name, load: $0.load) }
-        var (ids, present) = (Set(connected.map(\.id)), Set(connected.map(\.machine)))
+        var places = Dictionary(uniqueKeysWithValues: zip(connected.map(\.id), connected.indices))
+        var present = Set(connected.map(\.machine))
         for (owner, note) in notes {
             if note.kind != .vanished { present.insert(note.machine) }
             switch note.kind {
             case .troubled:
-                guard ids.insert(note.id).inserted else { continue }
-                var load = CoherenceMessage.Load()
-                (load.concerns, load.health) = (note.concerns, note.health)
-                guests.append(.init(id: note.id, name: note.machine.name, load: load))
+                let place = places[note.id] ?? guests.count
+                if place == guests.count {
+                    guests.append(.init(id: note.id, name: note.machine.name))
+                }
+                places[note.id] = place
+                guests[place].add(note)
             case .refused:
                 refusals.append(Refusal(machine: note.machine, guest: note.id, owner: owner))
             case .banned: banned.insert(note.machine)
@@ -43,5 +46,24 @@ struct FleetFacts {
             }
         }
         vanished.subtract(present)
+    }
+}
+
+extension StatusFacts.Node {
+    /// Adds the problems in another owner's report of this guest.
+    ///
+    /// The worse report counts, because an owner keeps the last one of a guest that is cut off from
+    /// it until the link times out.
+    fileprivate mutating func add(_ note: GuestNote) {
+        var (merged, known) = (load ?? CoherenceMessage.Load(), health)
+        let other = note.health ?? NodeHealth()
+        if other.outcomes.failedShare > known.outcomes.failedShare {
+            known.outcomes = other.outcomes
+        }
+        known.unreachable += other.unreachable.filter { !known.unreachable.contains($0) }
+        known.certificateExpiry = known.certificateExpiry ?? other.certificateExpiry
+        merged.concerns |= note.concerns
+        merged.health = known
+        load = merged
     }
 }
