@@ -1,4 +1,4 @@
-"""Faults of the nodes. Each lasts a while and is then undone; only a full disk needs an operator."""
+"""Faults of the nodes. Each lasts a while and is then undone; only a full disk and a lockout need an operator."""
 
 import os
 import random
@@ -8,6 +8,7 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
+from blackbox.guests import ask
 from blackbox.threads import loops
 from blackbox.threads import stopped as one_thread_stopped
 from world import World
@@ -161,6 +162,31 @@ def delay(world: World, draw: random.Random) -> Iterator[str]:
     world.network.heal()
 
 
+def wall_off(world: World, draw: random.Random) -> Iterator[str]:
+    """A guest cannot reach one owner, not even through another, because that one takes no new peer connections."""
+    guest, owner = draw.choice(world.guests), draw.randrange(len(world.members))
+    rule = "add rule inet cut input tcp dport 21211 tcp flags & (syn | ack) == syn drop"
+    subprocess.run(["ip", "netns", "exec", world.network.names[owner], "nft", rule], check=True)
+    world.network.cut([guest], [owner])
+    yield f"the guest n{guest} has no way to n{owner}"
+    world.network.heal()
+
+
+def lock_out(world: World, draw: random.Random) -> Iterator[str]:
+    """One owner's accounts file lacks the guests' account."""
+    owner = draw.randrange(len(world.members))
+    users = world.machines[f"n{owner}"].settings.with_name("users")
+    accounts = users.read_text()
+    users.write_text("".join(line for line in accounts.splitlines(True) if not line.startswith("app:")))
+    assert ask(world.nodes[owner], b"refresh_certs") == b"OK"
+    yield f"n{owner} refuses the guests' login"
+    users.write_text(accounts)
+    assert ask(world.nodes[owner], b"refresh_certs") == b"OK"
+    # A reload ends the guests' backoff, which may be as long as the time that the cluster has to heal.
+    for guest in world.guests:
+        world.nodes[guest].process.send_signal(signal.SIGHUP)
+
+
 @contextmanager
 def stopped(world: World, number: int) -> Iterator[None]:
     """That process does nothing."""
@@ -199,6 +225,8 @@ FAULTS: dict[str, tuple[Fault, float, float]] = {
     "fill-disk": (fill_disk, 1, 4),
     "kill-two": (kill_two, 0.2, 3),
 }
+#: The faults that make only a guest's requests fail, while it still reaches an owner.
+GUEST_FAULTS: dict[str, tuple[Fault, float, float]] = {"wall-off": (wall_off, 1, 5), "lock-out": (lock_out, 1, 5)}
 
 
 @contextmanager

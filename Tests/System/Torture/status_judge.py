@@ -18,7 +18,7 @@ from world import World
 PERIOD_SECONDS, PERIODS = 5, 3
 HEALING_SECONDS = 30
 #: The faults that are also injected for long enough to test that rule, in this order.
-LONG_FAULTS = ("part", "kill", "deafen", "lose", "pause", "split")
+LONG_FAULTS = ("part", "kill", "deafen", "lose", "pause", "split", "wall-off", "lock-out")
 LONG_SECONDS = 25
 
 
@@ -30,6 +30,8 @@ class StatusJudge:
         self.violations: list[Violation] = []
         #: The number of answers that were given while requests had been failing.
         self.judged = 0
+        #: The number of those that owners gave while only guests' requests had been failing.
+        self.judged_for_guests = 0
 
     def warnings(self, number: int) -> list[str] | None:
         """Returns a node's warnings, or None if it does not answer."""
@@ -77,6 +79,7 @@ class StatusJudge:
                 if warnings is None or not self.world.broken_since < began - PERIOD_SECONDS:
                     continue
                 self.judged += 1
+                self.judged_for_guests += number not in self.world.guests and set(failing) <= set(self.world.guests)
                 if not warnings:
                     reason = f"it says OK, although requests fail on the nodes {failing}"
                     self.violations.append(Violation(Kind.WRONG_STATUS, f"n{number}", reason, []))

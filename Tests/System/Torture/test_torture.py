@@ -58,3 +58,10 @@ def test_a_short_torture_with_a_crossing_and_a_near_node(tmp_path: Path, kind: t
     output = torture(tmp_path, "--time", "0", "--near", "1", *kind, "--fault", "cross", "--fault", "restart-in-place")
     assert re.search(r" [1-9]\d* crossings", output)
     assert "faults: 1 cross, 1 restart-in-place" in output
+
+
+@pytest.mark.timed
+def test_no_owner_says_ok_while_only_a_near_nodes_requests_fail(tmp_path: Path) -> None:
+    faults = ("--fault", "wall-off", "--fault", "lock-out")
+    output = torture(tmp_path, "--time", "0", "--near", "1", "--long-faults", "2", *faults)
+    assert "faults: 2 lock-out, 2 wall-off" in output

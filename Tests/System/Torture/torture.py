@@ -12,7 +12,7 @@ from checker import check
 from clients import Client
 from crossings import CROSS, HashedTraffic, HashingClient
 from driver import Driver, parse, parser, set_switches
-from faults import FAULTS
+from faults import FAULTS, GUEST_FAULTS
 from guards import Guard, check_fences, check_locks
 from history import Operation
 from kept_items import MEMORY_FILE_FAULTS, SAVE_TO_FAULTS, Witnesses
@@ -26,7 +26,8 @@ CHAPTER_FAULTS = 4
 
 def faults_of(options: argparse.Namespace) -> dict:
     """Returns the faults that apply to nodes with these options."""
-    return FAULTS | (MEMORY_FILE_FAULTS if options.memory_file else {}) | (SAVE_TO_FAULTS if options.save_to else {})
+    faults = FAULTS | (GUEST_FAULTS if options.near and not options.near_members else {})
+    return faults | (MEMORY_FILE_FAULTS if options.memory_file else {}) | (SAVE_TO_FAULTS if options.save_to else {})
 
 
 class Torture(Driver):
@@ -37,6 +38,8 @@ class Torture(Driver):
         self.counts = {"operations": 0, "unknown": 0, "misses": 0, "hits": 0}
         #: The reads that each process of a near node has served from its copies, by its process ID.
         self.near_reads: dict[int, int] = {}
+        #: The long faults of guests that have not tested the owners' status.
+        self.unjudged: list[str] = []
 
     def run(self) -> int:
         options = self.options
@@ -86,7 +89,8 @@ class Torture(Driver):
         if options.near:
             self.say(f"at least {near_reads} reads from the copies of near nodes")
         has_copied = near_reads > 0 or not options.near
-        return self.report(self.counts["hits"] > 0 and tenures > 0 and all(witnesses.kept.values()) and has_copied)
+        has_seen = self.counts["hits"] > 0 and tenures > 0 and all(witnesses.kept.values()) and has_copied
+        return self.report(has_seen and not self.unjudged)
 
     def client(self, world: World, traffic: HashedTraffic | None, number: int) -> Client:
         """Returns a client; with hashed traffic, every third one hashes too."""
@@ -137,12 +141,19 @@ class Torture(Driver):
         with judge.watching():
             yield
             for name in [None, *names[: self.options.long_faults]]:
+                judged = judge.judged_for_guests
                 if self.violations or judge.violations or (name and not self.break_once(world, name, LONG_SECONDS)):
                     break
+                if name in GUEST_FAULTS and judge.judged_for_guests == judged:
+                    self.unjudged.append(name)
                 if (seconds := judge.await_health()) is not None:
                     self.say(f"all nodes say OK after {seconds:.1f} s")
                 self.end_chapter(clients)
         self.say(f"{judge.judged} answers of kiln status were judged while requests failed")
+        if world.guests:
+            self.say(f"{judge.judged_for_guests} of them came from owners while only a guest's requests failed")
+        for name in self.unjudged:
+            self.say(f"no owner's status was judged during {name}")
         self.violations += judge.violations
 
     def end_chapter(self, clients: list[Client]) -> None:
@@ -179,7 +190,7 @@ class Torture(Driver):
 
 
 def main(arguments: list[str]) -> int:
-    words = parser(__doc__, FAULTS | MEMORY_FILE_FAULTS | SAVE_TO_FAULTS)
+    words = parser(__doc__, FAULTS | GUEST_FAULTS | MEMORY_FILE_FAULTS | SAVE_TO_FAULTS)
     words.add_argument("--nodes", type=int, default=5)
     words.add_argument("--near", type=int, default=0, help="near nodes in addition, which clients ask like any node")
     words.add_argument("-t", "--threads", type=int, default=2, help="event loops of each node")
@@ -193,6 +204,8 @@ def main(arguments: list[str]) -> int:
     if options.near and options.near_members and (options.memory_file or options.save_to):
         words.error("--near-members cannot be combined with --memory-file or --save-to, whose faults stop all nodes")
     for fault in set(options.fault or []) - {*faults_of(options), CROSS}:
+        if fault in GUEST_FAULTS:
+            words.error(f"--fault {fault} needs --near without --near-members")
         words.error(f"--fault {fault} needs {'--save-to' if fault in SAVE_TO_FAULTS else '--memory-file'}")
     set_switches(options)
     return Torture(options).run()
