@@ -106,3 +106,33 @@ def test_reads_stay_local_80_ms_away_at_60_invalidations_a_second(walled):
         print(f"local reads: {sum(reads) / len(reads):.1%}; median write: {waits[len(waits) // 2]:.3f} s")
         assert sum(reads) >= 0.95 * len(reads)
         assert 0.08 <= waits[len(waits) // 2] < 0.15
+
+
+@pytest.mark.timed
+def test_a_near_node_80_ms_away_is_not_banned_next_to_close_ones(walled):
+    keys = [f"key{number}" for number in range(4)]
+    with (
+        Cluster([1]) as cluster,
+        Proxy(cluster.nodes, delay=0.04) as line,
+        Guest(line.name, wrapper=walled) as far,
+        Guest(cluster.nodes[0].name) as close,
+        Guest(cluster.nodes[0].name) as other,
+    ):
+        owner, waits = cluster.nodes[0], []
+        far.hold(owner, "steady", b"old")
+        for key in keys:
+            store(owner, key, b"old")
+        # The usual round trip is measured over periods of 10 s.
+        end = time.monotonic() + 40
+        while time.monotonic() < end:
+            for guest in (far, close, other):
+                with guest.connect() as reader:
+                    for _ in range(4):
+                        reader.ask(f"get {' '.join(keys)}\r\n".encode(), b"END\r\n")
+            for key in keys:
+                start = time.monotonic()
+                store(owner, key, b"new")
+                waits.append(time.monotonic() - start)
+            assert far.copy("steady") == b"old"
+        assert sum(wait for wait in waits if wait >= 0.08) > 20, "writes have not waited for it half of the time"
+        assert "waited too long" not in owner.log()
