@@ -10,8 +10,10 @@ from contextlib import ExitStack, contextmanager
 import pytest
 
 from blackbox.cluster import Cluster
+from blackbox.fleet import NECESSARY_HANDSHAKES, Fleet, accepted_connections, start_at_once
 from blackbox.guests import LEASE, RENEWAL, Guest, Link, SecureCluster, decode, store
 from blackbox.restarting import restart
+from blackbox.status import await_finding
 from blackbox.waiting import wait_until
 from pages import metrics
 
@@ -67,6 +69,45 @@ def test_1000_lease_links_hold_copies_at_once():
         for link in links:
             assert {dict(decode(lease))[1] for lease in link.messages(LEASE)} == {link.session}
         assert metrics(owner)["kiln_serve_leases_lost_total"] == lost
+
+
+@pytest.mark.parametrize(("machines", "owners"), [(1_000, 1), (100, 3)])
+def test_a_fleet_that_starts_at_once_gets_in_and_disturbs_nobody(recommended, machines, owners):
+    with recommended(owners, backups=None) as cluster, Fleet(cluster) as fleet:
+        start = start_at_once(cluster, fleet, machines, cluster.add_near_node())
+        print(start, fleet.failures())
+        assert start.handshakes <= 2 * NECESSARY_HANDSHAKES
+        assert (start.lost_leases, start.errors) == (0, [])
+        for owner in cluster.nodes:
+            await_finding(owner, f"serving, with {machines + 1} near nodes")
+
+
+def test_a_light_near_node_connects_and_sends_as_often_as_a_real_one(recommended):
+    def messages_per_second(owner, seconds, meanwhile=lambda: None):
+        before, began = int(owner.statistics("cluster")["cluster_peer_messages"]), time.monotonic()
+        while time.monotonic() < began + seconds:
+            meanwhile()
+            time.sleep(0.1)
+        return (int(owner.statistics("cluster")["cluster_peer_messages"]) - before) / (time.monotonic() - began)
+
+    with recommended(1) as real, recommended(1) as light, Fleet(light) as fleet:
+        owners = real.nodes[0], light.nodes[0]
+        before = [accepted_connections(owner) for owner in owners]
+        near = real.add_near_node()
+        fleet.start(1)
+        fleet.await_serving(time.monotonic())
+        for owner, accepted in zip(owners, before, strict=True):
+            assert accepted_connections(owner) - 1 - accepted == NECESSARY_HANDSHAKES
+        with near.connect() as client:
+            assert client.set(b"key", b"value") == b"STORED"
+            busy = messages_per_second(owners[0], 10, lambda: client.get(b"key"))
+        assert messages_per_second(owners[1], 10) == pytest.approx(busy, rel=0.15)
+        fleet.set_dormant(True)
+        time.sleep(50)
+        with ThreadPoolExecutor(2) as pool:
+            rates = list(pool.map(lambda owner: messages_per_second(owner, 40), owners))
+        print(f"messages a second: {busy:.2f} while busy; {rates} while dormant")
+        assert rates[1] == pytest.approx(rates[0], rel=0.25)
 
 
 @contextmanager
