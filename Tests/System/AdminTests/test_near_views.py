@@ -3,12 +3,13 @@
 import threading
 import time
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
 import pytest
 
 from blackbox.cluster import Cluster, Node, run_kiln
+from blackbox.guests import Guest
 from blackbox.region import C, Client, Region
 from blackbox.waiting import wait_until
 from browser import Page
@@ -107,6 +108,23 @@ def test_the_dashboard_has_a_row_for_the_machine(cluster: NearCluster, applicati
         assert row[0] == f"n{NEAR}" and row[2].endswith(" %") and len(row) == 8
         assert "stayed on the machine" in text(page, "#near-note")
         assert page.complaints == []
+
+
+def test_the_dashboard_names_a_lost_machine_and_warns_of_a_full_one(tmp_path: Path) -> None:
+    with Cluster([1]) as cluster, Page(tmp_path / "profile", 1400, 900) as page, ExitStack() as stack:
+        owner = cluster.nodes[0]
+        lost, full = (stack.enter_context(Guest(owner.name, "-c", "20")) for _ in range(2))
+        page.open(f"http://127.0.0.1:{owner.http_port}/")
+
+        def await_text(selector: str, phrase: str) -> None:
+            wait_until(lambda: phrase in (text(page, selector) or ""), lambda: f"{phrase}: {text(page, 'body')}", 90)
+
+        await_text("#sentence", "with 2 near nodes")
+        lost.process.kill()
+        await_text("body", f"The connection was lost to {lost.name} (127.0.0.1).")
+        for _ in range(20):
+            stack.enter_context(full.connect())
+        await_text("#sentence", f"The connection limit is nearly reached on {full.name}")
 
 
 def test_why_names_the_near_nodes_that_hold_a_key(cluster: NearCluster) -> None:
