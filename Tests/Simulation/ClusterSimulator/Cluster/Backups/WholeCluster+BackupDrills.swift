@@ -117,7 +117,7 @@ extension WholeCluster {
     /// Loses the reply to a forwarded write that reaches its backup node, and then the owner.
     ///
     /// The sender repeats the write, and the ledger objects if it takes effect twice.
-    mutating func loseReplyAndOwner() throws(Finding) {
+    mutating func loseReplyAndOwner(isQuickCrash: Bool = false) throws(Finding) {
         guard let list = try awaitProtection(), isMissingNoDisk else { return }
         let owners = nodes.indices.filter { !backedUpKeys(of: $0, list).isEmpty }
         guard let owner = backups.random.pick(owners),
@@ -131,14 +131,14 @@ extension WholeCluster {
         let links = try blockLinks(of: entry) { $0.receiver == owner }
         try run(until: world.now + 50_000_000)
         var absence: Int64 = 0
-        let isInPlace = backups.random.chance(permille: 400)
+        let isInPlace = !isQuickCrash && backups.random.chance(permille: 500)
         if isInPlace {
             // The new process has the item, but not the receipt.
             let bootID = nodes[owner].process?.bootID
             try restartInPlace(owner)
             try run(atMost: Self.outagePatience) { $0.nodes[owner].process?.bootID != bootID }
         } else {
-            absence = backups.random.chance(permille: 500) ? 200_000_000 : Self.lossTime
+            absence = isQuickCrash ? 200_000_000 : Self.lossTime
             stop(owner, losingPower: false, forHowLong: absence)
         }
         for link in links { link.isBlocked = false }

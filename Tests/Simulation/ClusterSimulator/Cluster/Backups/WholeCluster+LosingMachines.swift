@@ -35,7 +35,8 @@ extension WholeCluster {
         if settings.stop.keepsVote { try stopAllAndStartMajority(&values) }
         if backups.random.chance(permille: 500) { try delayBackupNode() }
         if backups.random.chance(permille: 350) { try loseOwnerWithWrite() }
-        if backups.random.chance(permille: 350) { try loseReplyAndOwner() }
+        if backups.random.chance(permille: 300) { try loseReplyAndOwner() }
+        if backups.random.chance(permille: 500) { try loseReplyAndOwner(isQuickCrash: true) }
         if backups.random.chance(permille: 350) { try loseReplyToDelete() }
         if backups.random.chance(permille: 350) { try backUpDiscardedKeys() }
         (areClientsHeld, backups.isDrilling) = (false, false)
