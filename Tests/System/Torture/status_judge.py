@@ -1,16 +1,17 @@
 """Compares `kiln status` with what the torture's clients see."""
 
+import itertools
 import json
 import time
-from collections import Counter
-from collections.abc import Iterator
+from collections import Counter, deque
+from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager
 from threading import Event
 
 from blackbox.status import text_of
 from blackbox.wire import ServerClosed
-from clients import Client
+from clients import PATIENCE_SECONDS, Client
 from violations import Kind, Violation
 from world import World
 
@@ -20,6 +21,20 @@ HEALING_SECONDS = 30
 #: The faults that are also injected for long enough to test that rule, in this order.
 LONG_FAULTS = ("part", "kill", "deafen", "lose", "pause", "split", "wall-off", "lock-out")
 LONG_SECONDS = 25
+
+
+@contextmanager
+def _running(work: Callable[..., None], arguments: list[tuple[int, ...]]) -> Iterator[None]:
+    """Runs `work` in a thread for each list of arguments, and gives it an event that is set after the block."""
+    done = Event()
+    with ThreadPoolExecutor(len(arguments)) as pool:
+        threads = [pool.submit(work, *given, done) for given in arguments]
+        try:
+            yield
+        finally:
+            done.set()
+        for thread in threads:
+            thread.result()
 
 
 class StatusJudge:
@@ -32,6 +47,8 @@ class StatusJudge:
         self.judged = 0
         #: The number of those that owners gave while only guests' requests had been failing.
         self.judged_for_guests = 0
+        #: The outcomes of `probing_guests`, like those of a client.
+        self._probes: deque[tuple[float, int, bool]] = deque(maxlen=10_000)
 
     def warnings(self, number: int) -> list[str] | None:
         """Returns a node's warnings, or None if it does not answer."""
@@ -56,8 +73,8 @@ class StatusJudge:
         now = time.monotonic()
         counts = Counter(
             (node, int((now - when) / PERIOD_SECONDS), has_failed)
-            for client in self.clients
-            for when, node, has_failed in client.outcomes.copy()
+            for outcomes in (self._probes, *(client.outcomes for client in self.clients))
+            for when, node, has_failed in outcomes.copy()
         )
         return [
             node
@@ -84,16 +101,21 @@ class StatusJudge:
                     reason = f"it says OK, although requests fail on the nodes {failing}"
                     self.violations.append(Violation(Kind.WRONG_STATUS, f"n{number}", reason, []))
 
-    @contextmanager
-    def watching(self) -> Iterator[None]:
-        done = Event()
-        with ThreadPoolExecutor(1) as pool:
-            watch = pool.submit(self._watch, done)
+    def watching(self) -> AbstractContextManager[None]:
+        return _running(self._watch, [()])
+
+    def _probe(self, number: int, done: Event) -> None:
+        for turn in itertools.takewhile(lambda _: not done.wait(0.02), itertools.count()):
             try:
-                yield
-            finally:
-                done.set()
-            watch.result()
+                with self.world.nodes[number].connect(timeout=PATIENCE_SECONDS) as connection:
+                    has_failed = connection.set(b"probe-%d" % (turn % 64), b"x") != b"STORED"
+            except (OSError, ServerClosed):
+                has_failed = True
+            self._probes.append((time.monotonic(), number, has_failed))
+
+    def probing_guests(self) -> AbstractContextManager[None]:
+        """Keeps writing through each guest, because the clients may all use other nodes for a whole period."""
+        return _running(self._probe, [(number,) for number in self.world.guests])
 
     def await_health(self) -> float | None:
         """Returns the time that all nodes of a healed cluster took to say OK; None if it was too long."""

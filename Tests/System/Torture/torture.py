@@ -141,11 +141,8 @@ class Torture(Driver):
         with judge.watching():
             yield
             for name in [None, *names[: self.options.long_faults]]:
-                judged = judge.judged_for_guests
-                if self.violations or judge.violations or (name and not self.break_once(world, name, LONG_SECONDS)):
+                if self.violations or judge.violations or (name and not self.break_for_long(world, name, judge)):
                     break
-                if name in GUEST_FAULTS and judge.judged_for_guests == judged:
-                    self.unjudged.append(name)
                 if (seconds := judge.await_health()) is not None:
                     self.say(f"all nodes say OK after {seconds:.1f} s")
                 self.end_chapter(clients)
@@ -155,6 +152,17 @@ class Torture(Driver):
         for name in self.unjudged:
             self.say(f"no owner's status was judged during {name}")
         self.violations += judge.violations
+
+    def break_for_long(self, world: World, name: str, judge: StatusJudge) -> bool:
+        """Injects a long fault, and returns false if the cluster does not heal."""
+        if name not in GUEST_FAULTS:
+            return self.break_once(world, name, LONG_SECONDS)
+        judged = judge.judged_for_guests
+        with judge.probing_guests():
+            has_healed = self.break_once(world, name, LONG_SECONDS)
+        if judge.judged_for_guests == judged:
+            self.unjudged.append(name)
+        return has_healed
 
     def end_chapter(self, clients: list[Client]) -> None:
         """Clients go on with other keys, and what they saw of the former is judged."""
