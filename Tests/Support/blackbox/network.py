@@ -87,6 +87,16 @@ class Network:
         self._connect(number, self.names[number])
         return number
 
+    def unplug(self, number: int) -> None:
+        """Removes a node's link and namespace, so that its open sockets never send anything again."""
+        self._inside(self.hub, f"ip link delete node{number}")
+        subprocess.run(["ip", "netns", "delete", self.names[number]], check=True)
+        self._made.remove(self.names[number])
+
+    def replug(self, number: int) -> None:
+        """Gives an unplugged node a new namespace."""
+        self._connect(number, self.names[number])
+
     def _connect(self, number: int, name: str) -> None:
         self._make(name)
         port = f"node{number}"

@@ -12,12 +12,9 @@ import pytest
 from blackbox.servers import REPOSITORY, kiln_binary
 from blackbox.waiting import wait_until
 from machines import ADDRESSES, TIMEOUT, Machines, running_machines
+from routine import BEGIN, TASKS
 from test_production import APPLICATION, CHECK, START, START_NEAR
 
-PAGE = (REPOSITORY / "docs/operating/routine.md").read_text()
-#: The commands under each heading.
-TASKS = dict(re.findall(r"(?m)^#+ (.*)\n(?:.*\n)*?```sh\n((?:.*\n)*?)```", PAGE))
-BEGIN = TASKS.pop("Routine tasks")
 INIT = "kiln init cache1 cache2 cache3 --memory 64 --backup 'session:*'\n"
 NODES = ("cache1", "cache2", "cache3")
 SESSIONS = "for n in $(seq 12); do"
@@ -57,7 +54,7 @@ def production(tmp_path: Path) -> Iterator[Machines]:
 
 
 def test_each_task_has_at_most_four_commands() -> None:
-    assert len(TASKS) == 10 and all(commands.count("\n") <= 4 for commands in TASKS.values())
+    assert len(TASKS) == 11 and all(commands.count("\n") <= 4 for commands in TASKS.values())
 
 
 def test_adding_and_removing_a_node(production: Machines) -> None:
@@ -107,7 +104,8 @@ def test_changing_a_password(production: Machines) -> None:
     old = "kiln get session:1 --server cache1 --ca-file kiln-cluster/app/ca.pem --user app --password-file old.password"
 
     def age() -> int:
-        listed = re.findall(r"old_password:app@10\.0\.0\.9 +(\d+)", production.run("kiln stats security", on="cache1"))
+        statistics = production.run("kiln stats security", on="cache1")
+        listed = re.findall(r"old_password:app@10\.0\.0\.101 +(\d+)", statistics)
         return int(listed[0]) if listed else -1
 
     *nodes, near = TASKS["Change a password"].splitlines()
