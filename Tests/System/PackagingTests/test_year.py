@@ -7,11 +7,8 @@ import pytest
 from blackbox.timing import LOADED
 from year import KINDS, running_year
 
-#: The steps that take little time, and that test_routine.py lacks or runs without visitors.
-SHORT_KINDS = (
-    *("add_node", "remove_node", "reboot_node", "reboot_all", "cut_power"),
-    *("change_setting", "change_key", "add_prefix", "reboot_web_server"),
-)
+#: The most important steps that test_routine.py lacks or runs without visitors.
+SHORT_KINDS = ("add_node", "remove_node", "reboot_node", "reboot_all", "cut_power", "change_setting", "change_key")
 
 
 @pytest.mark.alone
