@@ -76,12 +76,22 @@ class Fleet:
 
     def await_serving(self, since: float) -> float:
         """Waits until all near nodes serve, and returns the seconds from `since` until then."""
-        wait_until(lambda: self._order()["serving"] == self.size, lambda: f"all serve: {self._order()}", READY_SECONDS)
+
+        def all_serve() -> bool:
+            # Each question takes time from the near nodes.
+            time.sleep(self.size / 5_000)
+            return bool(self._order()["serving"] == self.size)
+
+        wait_until(all_serve, lambda: f"all serve: {self._order()}", READY_SECONDS)
         return time.monotonic() - since
 
     def set_dormant(self, is_dormant: bool) -> None:
         """Makes all near nodes behave as if they had read nothing for a minute, or ends that."""
         self._order(dormant=is_dormant)
+
+    def report_keys(self, is_on: bool) -> None:
+        """Turns the reports on the keys that are read on or off; without them, the process has more time to spare."""
+        self._order(reports_keys=is_on)
 
     def hold(self, key: str) -> None:
         """Waits until all near nodes have a copy of a key. They hold one key at a time, until it is written."""
@@ -89,7 +99,7 @@ class Fleet:
 
         def all_hold() -> bool:
             self._order(fetch=key, owner=owner)
-            time.sleep(0.1)
+            time.sleep(0.3)
             return self.holders() == self.size
 
         wait_until(all_hold, lambda: f"all hold {key}: {self._order()}", READY_SECONDS)

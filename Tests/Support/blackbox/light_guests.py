@@ -6,6 +6,7 @@ takes no part in an owner's restart in place.
 """
 
 import functools
+import gc
 import heapq
 import hmac
 import itertools
@@ -109,12 +110,14 @@ class Loop:
         began = time.monotonic()
         wait = max(0.0, self._timers[0][0] - began) if self._timers else -1
         ready = self.epoll.poll(0 if self.opening else wait, len(self.handlers))
-        backlog = sum(descriptor in self.securing for descriptor, _ in ready)
+        backlog = sum(descriptor in self.securing for descriptor, _ in ready) if self.securing else 0
         for _ in range(min(len(self.opening), BACKLOG_LIMIT - backlog)):
             self.now = time.monotonic()
             self.opening.popleft().connect()
         end = time.monotonic() + HANDSHAKE_TIME
-        for descriptor, _ in sorted(ready, key=lambda event: event[0] not in self.securing):
+        if backlog:
+            ready.sort(key=lambda event: event[0] not in self.securing)
+        for descriptor, _ in ready:
             self.now = time.monotonic()
             if descriptor in self.handlers and (self.now < end or descriptor not in self.securing):
                 self.handlers[descriptor]()
@@ -180,7 +183,7 @@ class Dialer:
         if self.state is State.OPEN and self._socket:
             sizes = (len(note + payload), kind, bool(note), len(note) or 4)
             try:
-                self._socket.sendall(HEADER.pack(*sizes, number, self.machine.epoch, 2**63 - 1) + note + payload)
+                self._socket.write(HEADER.pack(*sizes, number, self.machine.epoch, 2**63 - 1) + note + payload)
             except OSError as error:
                 self.fail(type(error).__name__)
 
@@ -209,7 +212,7 @@ class Dialer:
                 self._begin(self._socket)
             if self.state is State.SECURING:
                 self._secure()
-            elif data := self._socket.recv(1 << 14):
+            elif data := self._socket.read(1 << 14):
                 self._input += data
                 self._parse()
             else:
@@ -313,7 +316,9 @@ class Link(Dialer):
 
     def __init__(self, machine: "Machine", address: Address, purpose: str):
         super().__init__(machine, address, purpose)
-        self.is_retired = self.is_fetching = False
+        self.is_retired = False
+        #: The session of the fetch that is in flight.
+        self.fetching: int | None = None
         #: The time since which an answer is awaited and nothing has arrived.
         self.silent_since: float | None = None
         #: The times until which the machine counts as serving, and may use its copies.
@@ -327,7 +332,7 @@ class Link(Dialer):
 
     def fail(self, reason: str) -> None:
         super().fail(reason)
-        self.silent_since, self.lease_end, self.is_fetching = None, 0.0, False
+        self.silent_since, self.lease_end, self.fetching = None, 0.0, None
         self.loop.after(self.due - self.loop.now, lambda: None if self.is_retired else self.open())
 
     def opened(self) -> None:
@@ -377,12 +382,16 @@ class Link(Dialer):
         elif kind == guests.TABLE and payload:
             self.machine.review(payload)
         elif payload:
-            self.is_fetching = False
-        for _, encoded in decode(note) if note else ():
-            if (grant := dict(decode(encoded))).get(3):
-                self.machine.lease_links[self.address].copies.add(grant[2])
+            self._take_grants(note)
         if epoch > self.machine.epoch:
             self.machine.ask_for_table(epoch, self)
+
+    def _take_grants(self, note: bytes) -> None:
+        lender, session, self.fetching = self.machine.lease_links[self.address], self.fetching, None
+        # The session may have ended meanwhile, because its leases use the other link.
+        if session == lender.session:
+            grants = (dict(decode(grant)) for _, grant in decode(note))
+            lender.copies |= {grant[2] for grant in grants if grant.get(3)}
 
     def _take_message(self, payload: bytes) -> None:
         field, body = read_message(payload)
@@ -451,6 +460,7 @@ class Machine:
         self.lease_links: dict[Address, Link] = {}
         #: True if it behaves as if its programs had read nothing for a long time.
         self.is_dormant = False
+        self.reports_keys = True
         self._searches = [Search(self, address) for address in loop.servers]
         self._asked_epoch, self._next_table_request, self._next_report = 0, 0.0, 0.0
         self._next_tick = self._renewed_at = self._next_heat = 0.0
@@ -506,10 +516,10 @@ class Machine:
     def fetch(self, key: bytes, owner: Address) -> None:
         """Reads a key from its owner, and asks for a copy."""
         link = self.request_links.get(owner)
-        if link and link.state is State.OPEN and not link.is_fetching:
-            link.is_fetching = True
+        if link and link.state is State.OPEN and link.fetching is None:
+            link.fetching = self.lease_links[owner].session
             number = next(self._numbers)
-            note = encode({1: {1: number, 2: self.lease_links[owner].session, 3: key}})
+            note = encode({1: {1: number, 2: link.fetching, 3: key}})
             link.send(guests.UNORDERED_READ, b"get %b\r\n" % key, number, note)
 
     def _tick(self) -> None:
@@ -528,7 +538,7 @@ class Machine:
             link.compare_clocks()
         if self.loop.now >= self._next_report:
             self._report()
-        if self.loop.now >= self._next_heat and not self.is_dormant:
+        if self.loop.now >= self._next_heat and self.reports_keys and not self.is_dormant:
             self._next_heat = max(self._next_heat, self.loop.now - RENEWAL_INTERVAL) + HEAT_INTERVAL
             for link in self.request_links.values():
                 link.tell(HEAT_REPORT)
@@ -564,7 +574,8 @@ def obey(loop: Loop, machines: list[Machine], order: dict[str, Any]) -> dict[str
     for host in order.get("start", ()):
         loop.now = time.monotonic()
         machines.append(Machine(loop, f"light{len(machines)}", host))
-    for machine in machines:
+    for machine in machines if order else ():
+        machine.reports_keys = order.get("reports_keys", machine.reports_keys)
         if "dormant" in order:
             machine.set_dormant(order["dormant"])
         if "fetch" in order and not machine.has_copy():
@@ -580,6 +591,8 @@ def main() -> None:
     """Reads orders as lines of JSON, and answers each with one."""
     most = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
     resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
+    # A collection would stall all machines at once, and little garbage has cycles.
+    gc.disable()
     loop = Loop(Path(sys.argv[1]))
     machines: list[Machine] = []
 
