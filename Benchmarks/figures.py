@@ -14,7 +14,7 @@ import time
 
 from record import REPOSITORY, BenchmarkFailed, add_options, choose_programs, output_of, record
 
-#: The command for each page of Benchmarks/Results. The options keep the whole run to about 20 minutes on two cores.
+#: The command for each page of Benchmarks/Results. The options keep the whole run to about 30 minutes on two cores.
 PAGES = {
     "throughput": "Benchmarks/Scenarios/throughput.py",
     "proxy": "Benchmarks/Scenarios/proxy.py",
@@ -22,6 +22,7 @@ PAGES = {
     "side_by_side": "Benchmarks/Peers/side_by_side.py --rounds 5 --seconds 1",
     "large_values": "Benchmarks/Peers/large_values.py --pairs 3 --seconds 0.5",
     "near_share": "Benchmarks/Scenarios/near_share.py",
+    "fleet": "Benchmarks/Scenarios/fleet.py",
     "django": "scripts/apps django",
 }
 RECORDED, MISSED, FAILED = range(3)
