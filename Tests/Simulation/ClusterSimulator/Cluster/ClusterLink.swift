@@ -34,6 +34,8 @@ final class ClusterLink {
     var receiverLoop = 0
     /// The true time when the member was last heard from.
     var heardAt: Int64 = 0
+    /// The true time when the member last answered a greeting.
+    var openedAt: Int64 = 0
     /// The loop's count of clock leaps when the two clocks were last compared.
     var leaps = 0
     /// The frames to send at the end of the turn.

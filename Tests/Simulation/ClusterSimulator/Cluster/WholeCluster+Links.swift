@@ -97,6 +97,7 @@ extension WholeCluster {
             link.state = .open
             link.receiverBootID = bootID
             link.receiverLoop = receiverLoop
+            link.openedAt = world.now
             link.lastArrival = world.now
             link.lastReturn = world.now
             link.leaps = nodes[event.owner.machine].leaps

@@ -48,7 +48,8 @@ extension WholeCluster {
             guard header.kind == .reach, case let member = NodeID(header.identifier),
                 let asked = peer.questions.removeValue(forKey: member),
                 case let links = loop.links.filter({ $0.member == member }),
-                !links.isEmpty, links.allSatisfy({ $0.state == .open && $0.heardAt < asked })
+                !links.isEmpty,
+                links.allSatisfy({ $0.state == .open && max($0.heardAt, $0.openedAt) < asked })
             else { continue }
             throw Finding(
                 "a tunnel goes through a node that hears its owner",
