@@ -27,6 +27,8 @@ public struct ReadSessions: Sendable {
     /// A holder is banned if it leaves an invalidation unacknowledged for a long time. Each further
     /// ban lasts twice as long.
     public static let usualBans: ClosedRange<Int64> = 10_000_000_000...160_000_000_000
+    /// The time that a guest has to answer a recall before its session's expiry bans it.
+    private static let recallGrace = Interval.milliseconds(250)
     /// The number of holders from which further guests get no session.
     static let holderLimit = 4_096
     /// The maximum number of unexpired sessions with one holder; further sessions are refused.
@@ -77,8 +79,8 @@ public struct ReadSessions: Sendable {
         var overdue: [Instant] = []
         /// The only link on which a guest is told of this session, and may answer for it.
         var link: LeaseLink?
-        /// True if the session was open when it was recalled.
-        var isRecalled = false
+        /// The time of the recall that closed the session.
+        var recalledAt: Instant?
         /// True if the holder can drop the copies of a prefix and keep the session.
         var dropsPrefixes = false
         /// The time of an unconfirmed recall of prefixes, which is also in ``overdue``.
@@ -87,7 +89,13 @@ public struct ReadSessions: Sendable {
         /// True if the holder may still serve copies that were recalled.
         var isAwaited: Bool { isClosed || prefixesRecalledAt != nil }
         /// True if the session's expiry shows that a near node has made others wait for it.
-        var isOwing: Bool { isRecalled ? link != nil : !isClosed && !overdue.isEmpty }
+        ///
+        /// A dormant guest lets each session expire, perhaps before a recall can reach it.
+        var isOwing: Bool {
+            let latest = end - ReadSessions.recallGrace
+            if let recalledAt { return link != nil && recalledAt <= latest }
+            return !isClosed && overdue.contains { $0 != prefixesRecalledAt || $0 <= latest }
+        }
     }
 
     private struct Holder {
@@ -373,7 +381,7 @@ public struct ReadSessions: Sendable {
                     session.prefixesRecalledAt = latest
                     session.overdue.append(latest)
                 } else if !session.isClosed {
-                    (session.isRecalled, session.isClosed) = (true, true)
+                    (session.recalledAt, session.isClosed) = (latest, true)
                 }
                 holders[place].sessions[index] = session
                 recalled.append(

@@ -45,6 +45,21 @@ import Testing
         #expect(last.session > session)
     }
 
+    @Test(
+        "an expiry bans a guest only if it had time to answer",
+        arguments: [(100.0, true), (450, false)], [true, false])
+    mutating func bansOnlyAfterAWait(
+        _ timing: (recalledAt: Double, isBanned: Bool), isOfPrefix: Bool
+    ) {
+        var renewal = CoherenceMessage.Renewal(bootID: 1, session: 0, clock: at(0))
+        (renewal.isNear, renewal.dropsPrefixes) = (true, isOfPrefix)
+        let link = LeaseLink(loop: 0, connection: 1)
+        _ = sessions.answer(renewal, of: ann, at: at(0), serveUntil: always, over: link)
+        _ = sessions.recall(blog, at: at(timing.recalledAt))
+        _ = sessions.recall(blog, at: at(510))
+        #expect(sessions.banned(at: at(510)) == (timing.isBanned ? [ann] : []))
+    }
+
     @Test("a confirmation of prefixes does not answer a later recall of the whole session")
     mutating func awaitsTheWiderRecall() {
         let session = renew(ann, at: 0).session

@@ -21,8 +21,10 @@ internal import Primitives
 struct NearKeeper {
     /// The maximum number of hot keys that are remembered as too large for a region.
     static let largeLimit = 64
-    /// The most copies that are searched for a flushed prefix, in some tens of milliseconds.
-    static let searchLimit = 1 << 18
+    /// The most copies that are examined for one flush, which takes less than half a lease.
+    ///
+    /// Each owner's recall is a search of all copies.
+    static let searchLimit = 1 << 20
     /// The least time between two rounds of ``tend(_:_:)``.
     private static let tendInterval = Interval.milliseconds(150)
     /// The rounds of ``tend(_:_:)`` that one pass over a region takes, which is about 30 s.
@@ -208,7 +210,7 @@ struct NearKeeper {
         guard near.useFetches({ $0.mayHaveFetched(recall) }) else { return true }
         var count = 0
         near.forEachRegion { $0.forEachPart { count += $0.count } }
-        guard count <= Self.searchLimit else { return false }
+        guard count * cells.count(where: { $0 != nil }) <= Self.searchLimit else { return false }
         // A fetch that begins after this reads its item after the flush, so the lock may be freed.
         near.useFetches { $0.cancel(recall, cell: cell) }
         near.forEachRegion { region in

@@ -63,7 +63,7 @@ extension Forwarder {
         doubt(link)
     }
 
-    /// True if every lease link is open, and has answered the last renewal.
+    /// True if every lease link is open, and its owner was heard since the last renewal.
     var hearsAllOwners: Bool {
         links.leaseNumbers.allSatisfy { number in
             links[number].map { $0.pointee.state.open?.pointee.watch.isDoubted == false } ?? true
