@@ -160,7 +160,7 @@ extension ControlPlaneInstance {
             if let index = topology.memberIndex(of: member.id) {
                 let present = topology.members[index]
                 guard present.bootID <= member.bootID, !present.isSame(as: member),
-                    !isReplacedByBackups(present, at: now)
+                    !isReplacedByBackups(present, at: now), !isBeingRemoved(member.id)
                 else { continue }
                 // Admit a restarted node only after its previous process's lease has ended.
                 if present.bootID < member.bootID, let leaderState,
@@ -182,6 +182,22 @@ extension ControlPlaneInstance {
             return settings.movesItems && !isFounder ? .admit(member) : .join(member)
         }
         return nil
+    }
+
+    /// Returns true if the log has a removal of a member that is not applied yet.
+    ///
+    /// A leaving node proposes its own removal. An update that followed would add it again.
+    private func isBeingRemoved(_ node: NodeID) -> Bool {
+        unappliedCommands.contains { if case .remove(node, _, _) = $0 { true } else { false } }
+    }
+
+    /// The commands that would take effect before one that this leader proposes now.
+    var unappliedCommands: [Command] {
+        stride(from: appliedIndex + 1, through: raft.lastIndex, by: 1).compactMap { index in
+            guard case .command(let bytes)? = raft.entry(at: index)?.payload else { return nil }
+            // An unreadable entry stops the node when it is applied.
+            return try? Command(protobuf: bytes)
+        }
     }
 
     /// Returns true if a regular member's lease has less than half of its time left.

@@ -65,4 +65,26 @@ import Testing
         stop("b")
         #expect(voters(at: "c") == ["c"])
     }
+
+    @Test mutating func anUpdateDoesNotUndoARemovalThatIsOnItsWay() throws {
+        try cluster.start("d", .join(["a:21211"]))
+        cluster.run(milliseconds: 2_000)
+        try #require(cluster.leader == "a")
+        let node = Member.id(ofName: "d")
+        // The drain makes the leader change the weight, while the removal is not committed yet.
+        for name in ["b", "c"] { cluster.nodes[name]?.persists = false }
+        cluster.step(.request(.steer(.drain(.init(node, bootID: 1))), ticket: 1), on: "a")
+        cluster.run(milliseconds: 5)
+        cluster.step(.request(.retire, ticket: 2), on: "d")
+        cluster.step(.leave, on: "d")
+        cluster.run(milliseconds: 5)
+        cluster.finishOneWrite(on: "b")
+        cluster.run(milliseconds: 50)
+        for name in ["b", "c"] { cluster.finishWrites(on: name) }
+        cluster.run(milliseconds: 2_000)
+        let removals = cluster["a"].events.count {
+            if case .tableChanged(_, .remove(node, _, _)) = $0 { true } else { false }
+        }
+        #expect(removals == 1 && cluster["a"].instance.state.addresses.retired == [node])
+    }
 }
