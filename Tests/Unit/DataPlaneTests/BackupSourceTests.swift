@@ -254,6 +254,15 @@ import Testing
         #expect(hear(answer) && source.counts?.first?.missing == 8)
     }
 
+    @Test func aCountWaitsForAnswersAfterAFewItems() throws {
+        for key in keys { set(key) }
+        try begin()
+        owner.shard.tendBackups(of: 1, at: owner.now.instant)
+        let first = try #require(compose())
+        #expect(keys.count > 500 && compose() == nil)
+        #expect(hear(store(first)) && compose() != nil)
+    }
+
     /// The copy skips the arcs whose role is complete, so only a repair sends their items.
     @Test func aNodeThatRestartsDuringACopyIsRepaired() throws {
         for key in keys { set(key) }

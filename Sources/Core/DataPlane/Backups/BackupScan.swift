@@ -91,7 +91,7 @@ struct BackupScan {
             }
             found.append((item, hash))
             // The backup node's clients wait while it stores a message, so count each item too.
-            room -= key.count + (sendsValues ? item.valueBytes.count + 400 : 200)
+            room -= key.count + 400 + (sendsValues ? item.valueBytes.count : 0)
             return room > 0
         }
         large = keys.isEmpty ? nil : (keys, from)

@@ -15,6 +15,10 @@ struct BackupSender {
     private static let messageBytes = 48 << 10
     /// The unconfirmed bytes at which the scan waits.
     private static let scanWindowBytes = 256 << 10
+    /// The unconfirmed items at which a scan waits, and at which a count does, which is not urgent.
+    ///
+    /// The backup node handles all that has arrived in one turn, while its clients wait.
+    private static let scanWindowItems = (sent: 512, counted: 48)
     /// The unconfirmed bytes at which changes wait too.
     private static let windowBytes = 4 << 20
     /// The pause after a refusal, in which the backup node catches up with a table or a flush.
@@ -27,6 +31,8 @@ struct BackupSender {
     private struct Sent {
         let number: UInt64
         var bytes = 0
+        /// The number of items that the scan has added.
+        var scanned = 0
         /// The position up to which the message completes the changes.
         var changes = 0
         /// The position from which the message has continued the scan, if it has.
@@ -41,7 +47,7 @@ struct BackupSender {
     /// The positions of the first change that is not confirmed, and of the first that is not sent.
     private(set) var confirmed, unsent: Int
     private var sent: [Sent] = []
-    private var sentBytes = 0
+    private var (sentBytes, scannedItems) = (0, 0)
     private var attempt: UInt32 = 1
     private var number: UInt64 = 0
     private var pausedUntil = Instant.distantPast
@@ -60,7 +66,12 @@ struct BackupSender {
     }
 
     /// True if the scan has more to send at once.
-    var canScan: Bool { scan.start != nil && sentBytes < Self.scanWindowBytes }
+    var canScan: Bool {
+        guard let start = scan.start else { return false }
+        let window = Self.scanWindowItems
+        return sentBytes < Self.scanWindowBytes
+            && scannedItems < (start.purpose == .count ? window.counted : window.sent)
+    }
     /// True if a message is unconfirmed, or the scan has one to send.
     var isBusy: Bool { !sent.isEmpty || scan.start != nil && !awaitsFlash }
 
@@ -72,7 +83,7 @@ struct BackupSender {
         if let start = sent.lazy.compactMap(\.scan).first { scan.rewind(to: start) }
         unsent = confirmed
         sent = []
-        sentBytes = 0
+        (sentBytes, scannedItems) = (0, 0)
         attempt += 1
         awaitsFlash = false
     }
@@ -87,6 +98,7 @@ struct BackupSender {
         }
         let first = sent.removeFirst()
         sentBytes -= first.bytes
+        scannedItems -= first.scanned
         assert(first.changes <= unsent, "a change is confirmed before it was sent")
         assert(sentBytes >= 0 && sent.isEmpty == (sentBytes == 0), "the window is miscounted")
         confirmed = first.changes
@@ -163,7 +175,9 @@ struct BackupSender {
         number += 1
         message.bytes = writer.count - start
         message.changes = unsent
+        message.scanned = hasChanges ? 0 : elements.count
         sentBytes += message.bytes
+        scannedItems += message.scanned
         sent.append(message)
         return header.kind == .count ? 0 : elements.count
     }
@@ -192,7 +206,7 @@ struct BackupSender {
         _ writer: inout ByteWriter
     ) -> [UInt8] {
         let list = plan.table.topology.ring.backups
-        let found = scan.step(&store, plan, for: node, room: Self.messageBytes, at: now)
+        let found = scan.step(&store, plan, for: node, room: Self.messageBytes / 2, at: now)
         return found.compactMap { item, _ in
             let key = item.keyBytes
             if item.attributes.expiry.nanosecondsLeft(at: now) ?? .max > Self.expiringNanoseconds {
