@@ -20,6 +20,12 @@ extension Command {
         case .answer(let softly):
             writer.message(field: 4) { _ in }
             writer.presentVarint(softly ? 1 : 0, field: 16)
+        case .failOver(let isFast):
+            writer.message(field: 4) { _ in }
+            writer.presentVarint(isFast ? 1 : 0, field: 41)
+        case .listWitnesses(let nodes):
+            writer.message(field: 4) { _ in }
+            writer.part(NodeList(nodes: nodes), field: 42)
         case .afterOutage(let setting):
             writer.message(field: 4) { _ in }
             writer.presentVarint(UInt64(setting.rawValue), field: 32)
@@ -42,7 +48,7 @@ extension Command {
             writer.message(field: 4) { _ in }
             writer.presentVarint(UInt64(mode.rawValue), field: 17)
         // Older releases cannot decode the next three and stop, because they would lose items.
-        case .backupRoles(let leaving): writer.part(BackupRoleChange(leaving: leaving), field: 40)
+        case .backupRoles(let leaving): writer.part(NodeList(nodes: leaving), field: 40)
         case .backUp(let added, let removed):
             writer.part(BackupChange(added: added, removed: removed), field: 36)
         case .backup(let report, let owner):
@@ -125,9 +131,9 @@ extension Command {
             case 35: aside = .retire(NodeID(try reader.fixed64(field)))
             case 36: command = (try reader.part(field) as BackupChange).command
             case 37: command = (try reader.part(field) as WrittenBackupReport).command
-            case 40:
-                command = .backupRoles(
-                    avoiding: (try reader.part(field) as BackupRoleChange).leaving)
+            case 40: command = .backupRoles(avoiding: (try reader.part(field) as NodeList).nodes)
+            case 41: answer = .failOver(fast: try reader.bool(field))
+            case 42: answer = .listWitnesses((try reader.part(field) as NodeList).nodes)
             case 50: command = .pin(try reader.part(field))
             case 51: command = .unpin(try reader.bytes(field, limit: Pin.keyBytes))
             case 55:
@@ -202,13 +208,13 @@ private struct BackupChange: ProtobufMessage {
     var command: Command { .backUp(adding: added, removing: removed) }
 }
 
-private struct BackupRoleChange: ProtobufMessage {
-    static var blank: Self { Self(leaving: []) }
+private struct NodeList: ProtobufMessage {
+    static var blank: Self { Self(nodes: []) }
 
-    var leaving: [NodeID]
+    var nodes: [NodeID]
 
     mutating func visit(_ fields: inout ProtobufFields) throws(ProtobufError) {
-        try fields.ids(1, &leaving, limit: HashRing.memberLimit)
+        try fields.ids(1, &nodes, limit: HashRing.memberLimit)
     }
 }
 

@@ -22,6 +22,10 @@ public enum Command: Equatable, Sendable {
     case tell([ReportedAddress])
     /// Starts a new epoch in which soft answers are switched on or off.
     case answer(softly: Bool)
+    /// Starts a new epoch in which the fast failover is switched on or off.
+    case failOver(fast: Bool)
+    /// Starts a new epoch with these witnesses.
+    case listWitnesses([NodeID])
     /// Starts a new epoch with another setting for following the clients.
     case followMode(FollowMode)
     /// Sets the clients' homes, and plans a crossing if their function is not the one in use.
@@ -100,9 +104,11 @@ public enum Departure: UInt8, CaseIterable, Sendable {
     case leaseless
     /// An operator ran `kiln forget`.
     case forgotten
+    /// A majority of the witnesses heard nothing from the member, which was removed early.
+    case silent
 
     /// True if the process may still be running, and may return with its items.
-    var mayReturn: Bool { self == .died || self == .leaseless }
+    var mayReturn: Bool { self == .died || self == .leaseless || self == .silent }
 }
 
 /// The outcome of a command.

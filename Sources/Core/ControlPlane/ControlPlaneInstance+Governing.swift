@@ -25,10 +25,11 @@ extension ControlPlaneInstance {
         guard !isGoverning else { return }
         // Near nodes come and go in large numbers, so changes that keys wait for come first.
         let urgent =
-            removal(topology, ofNear: false, at: now) ?? discarding(at: now)
-            ?? arrival(topology, ofNear: false, at: now) ?? newAddresses(topology)
-            ?? nextStep(topology, at: now) ?? backupRoleChange(topology)
-        if let command = urgent ?? arrival(topology, ofNear: true, at: now)
+            removal(topology, ofNear: false, at: now) ?? earlyRemoval(topology, at: now)
+            ?? discarding(at: now) ?? arrival(topology, ofNear: false, at: now)
+            ?? newAddresses(topology) ?? nextStep(topology, at: now) ?? backupRoleChange(topology)
+        if let command = urgent ?? witnessChange(topology, at: now)
+            ?? arrival(topology, ofNear: true, at: now)
             ?? removal(topology, ofNear: true, at: now)
             ?? arrangement(topology, at: now) ?? crossingStep(topology, at: now)
             ?? nextHandOff(topology, at: now) ?? sweptFlushes(topology, at: now)
@@ -74,6 +75,9 @@ extension ControlPlaneInstance {
 
     // MARK: Members
 
+    /// The shortest time between removals, which limits the damage of wrong verdicts of gossip.
+    private static let removalInterval = Duration.milliseconds(50)
+
     /// Returns a command to remove a member that has left, died or gone too long without a lease.
     ///
     /// A member is removed only after its last lease has expired.
@@ -103,8 +107,7 @@ extension ControlPlaneInstance {
                 }
                 return .remove(member.id, bootID: member.bootID, departure)
             }
-            self.leaderState?.nextRemoval = now.advanced(
-                by: .milliseconds(settings.removalMilliseconds))
+            self.leaderState?.nextRemoval = now.advanced(by: Self.removalInterval)
             return .remove(member.id, bootID: member.bootID, departure)
         }
         return nil
@@ -236,6 +239,7 @@ extension ControlPlaneInstance {
 
     /// Returns true if a node is ready to be added to the routing table.
     func mayArrive(_ known: SWIMInstance.Member, at now: Instant) -> Bool {
+        if mayServeDespiteRemoval(known, at: now) { return false }
         if known.id == id { return leaving == nil || mustArriveToLeave }
         if hasDeparted(known.id) || isTooOld(known) { return false }
         if leaderState?.restarts.succession(of: known.id, by: known.bootID, at: now) != nil {

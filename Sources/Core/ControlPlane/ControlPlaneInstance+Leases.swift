@@ -28,7 +28,9 @@ extension ControlPlaneInstance {
         if let topology = state.topology, settled.epoch < installedEpoch {
             let size = topology.members.count { member.isNear || !$0.isNear }
             let hurry = settings.unsettledAskMilliseconds * max(4, size) / 4
-            askAt = now.advanced(by: .milliseconds(min(hurry, settings.leaseAskMilliseconds)))
+            // Clients wait for an early removal to be settled, and have little time left.
+            let pause = awaitsConfirmation ? hurry / 4 : hurry
+            askAt = now.advanced(by: .milliseconds(min(pause, settings.leaseAskMilliseconds)))
         }
         // Cap `sweptFlush` at `knownFlush`, because shards may remove flushed items before their
         // copies are invalidated. Otherwise the cluster could drop the flush too early, and this
@@ -39,6 +41,7 @@ extension ControlPlaneInstance {
             knownFlush: flushing.known, sweptFlush: min(flushing.swept, flushing.known),
             willVote: hasDisk && identity.isVoteVoid, restampedEpoch: handOffs.restampedEpoch)
         restart.report(in: &request, at: now)
+        request.testimony = failover.testimony
         guard leader != id else { return receive(request, from: id, at: now, &effects) }
         send(.leaseRequest(request), to: leader, &effects)
     }
@@ -71,10 +74,11 @@ extension ControlPlaneInstance {
         guard epoch > installedEpoch || flush > flushing.known else { return }
         installedEpoch = max(installedEpoch, epoch)
         flushing.known = max(flushing.known, flush)
+        obeyWitnesses(at: now, &effects)
         continueReopening(&effects)
         if servableEpoch != lease.settled {
             lease.settled = servableEpoch
-            effects.append(.leaseChanged(lease))
+            effects.append(.leaseChanged(usableLease))
         }
         continueDelivery(at: now, &effects)
         redeemLease(at: now, &effects)
@@ -113,7 +117,7 @@ extension ControlPlaneInstance {
         }
         if next != lease {
             lease = next
-            effects.append(.leaseChanged(next))
+            effects.append(.leaseChanged(usableLease))
             continueDelivery(at: now, &effects)
         }
         redeemLease(at: now, &effects)
@@ -146,10 +150,11 @@ extension ControlPlaneInstance {
             return
         }
         lease.end = promise.end
-        effects.append(.leaseChanged(lease))
+        effects.append(.leaseChanged(usableLease))
         // Only a node with the latest table gets a lease, so this node has caught up.
         endHistory(&effects)
         effects.append(.happened(.leaseHeld(true)))
+        beginServing(at: now, &effects)
         continueDelivery(at: now, &effects)
     }
 
@@ -160,7 +165,7 @@ extension ControlPlaneInstance {
         guard lease.end.nanoseconds > 0, now >= lease.end else { return }
         lease.end = Instant(nanoseconds: 0)
         leaselessSince = now
-        effects.append(.leaseChanged(lease))
+        effects.append(.leaseChanged(usableLease))
         effects.append(.happened(.leaseHeld(false)))
     }
 
@@ -181,11 +186,13 @@ extension ControlPlaneInstance {
         leaderState?.note(request, from: sender, isNamed: isNamed, at: now)
         settled.learn(request.settledEpoch)
         leaderState?.restarts.note(request, from: sender, state.topology, at: now)
+        failover.note(request.testimony, of: sender, at: now)
         let isPatient = mayWait(sender, request, at: now)
         let ticket = addTicket(.lease(from: sender, request))
         stepRaft(.read(ticket: ticket, isPatient: isPatient), at: now, &effects)
         if !isPatient { stepRaft(.hurry(learner: sender), at: now, &effects) }
-        guard request.predecessor != 0, !isNamed else { return }
+        guard request.predecessor != 0 && !isNamed || request.testimony?.accused.isEmpty == false
+        else { return }
         leaderState?.nextLook = now
         govern(at: now, &effects)
     }
@@ -270,8 +277,11 @@ extension ControlPlaneInstance {
 
     /// Advances the epoch up to which all previous owners have stopped serving their lost arcs.
     mutating func settleEpochs(at now: Instant) {
-        guard let leaderState else { return }
-        settled.settle { leaderState.mayServePast($0, $1, at: now) }
+        guard let leaderState, let witnesses = state.topology?.witnesses else { return }
+        settled.settle { [failover] node, epoch in
+            leaderState.mayServePast(node, epoch, at: now)
+                && !failover.hasStopped(node, before: epoch, witnesses)
+        }
     }
 }
 

@@ -302,6 +302,7 @@ extension ControlPlaneInstance {
                 quarantines.note(command, isListed: before.placement.clientsChooseNode, at: now)
             }
             settled.add(before, after)
+            noteWitnesses(of: after, at: now)
             founding?.record(after)
             effects.append(.install(TableUpdate(after, flushes: knownFlushes)))
             announce(command, before, after, time, &effects)
@@ -359,6 +360,7 @@ extension ControlPlaneInstance {
             // replaces.
             forgotten.removeAll { node in topology.members.contains { $0.id == node } }
             settled.begin(at: topology)
+            noteWitnesses(of: topology, at: now)
             founding?.record(topology)
             effects.append(.install(TableUpdate(topology, flushes: knownFlushes)))
             announceTable(topology, asOf: snapshot.index, &effects)

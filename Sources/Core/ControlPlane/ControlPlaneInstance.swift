@@ -151,6 +151,7 @@ public struct ControlPlaneInstance: Sendable {
     var knownVoters: [NodeID]
 
     var settled = SettledEpochs()
+    var failover = FastFailover()
     /// The leader's own state; nil on other nodes.
     var leaderState: LeaderState?
     /// Range owners' reports, used while this node is the leader.
@@ -178,12 +179,7 @@ public struct ControlPlaneInstance: Sendable {
     var removedMembers: [(id: NodeID, bootID: UInt64, departure: Departure, isNear: Bool)] = []
     /// Members removed by `kiln forget`.
     public internal(set) var forgotten: [NodeID] = []
-    /// The ID of the cluster that this node has just founded; nil once that cluster is on disk and
-    /// has been announced.
-    var unannounced: UInt64?
-    /// The time since which all expected nodes have been up and this node has been the one that
-    /// should found the cluster.
-    var completeSince: Instant?
+    var foundingSteps = FoundingSteps()
     /// The state of a `--bootstrap-expect` founding; nil unless this node founded the cluster that
     /// way.
     var founding: Founding?
@@ -253,6 +249,7 @@ public struct ControlPlaneInstance: Sendable {
         effects.append(.leaseChanged(lease))
         if let topology = state.topology {
             settled.begin(at: topology)
+            noteWitnesses(of: topology, at: now)
             if let predecessor { settled.learn(predecessor.settledEpoch) }
             var first = TableUpdate(topology, flushes: knownFlushes)
             first.expectedBackups = BackupList(addedBy: persisted.entries)
@@ -275,7 +272,7 @@ public struct ControlPlaneInstance: Sendable {
             // Drop messages until the newly founded cluster is on disk, because they may come from
             // another cluster. Their senders will retry. Still reply to nodes that have no cluster,
             // or they would found a second one.
-            guard unannounced == nil || message.isOfNoCluster else { return }
+            guard foundingSteps.unannounced == nil || message.isOfNoCluster else { return }
             receive(message, from: address, at: now, &effects)
         case .persisted: persisted(at: now, &effects)
         case .diskFailed: giveUpVote(at: now, &effects)
@@ -308,6 +305,8 @@ public struct ControlPlaneInstance: Sendable {
         let isBusy = raft.role != .leader && writesInFlight > 0
         if !identity.isVoteVoid { stepRaft(isBusy ? .busy : .tick, at: now, &effects) }
         foundIfExpected(at: now, &effects)
+        askWitnessesIfDue(at: now, &effects)
+        testify(at: now)
         askForLeaseIfDue(at: now, &effects)
         expireLease(at: now, &effects)
         redeemLease(at: now, &effects)
@@ -345,6 +344,7 @@ extension ControlPlaneInstance {
             || promisedLease != nil
         if isUnderWay { return Instant(nanoseconds: .min) }
         var next = min(swim.nextDeadline, raft.nextDeadline, askAt)
+        next = min(next, failover.askAt, failover.reviewAt)
         if lease.end.nanoseconds > 0 { next = min(next, lease.end) }
         next = min(next, locking.requests.nextDeadline, locking.clock?.nextLook ?? next)
         if !flushing.queue.waiting.isEmpty { next = min(next, flushing.queue.next) }

@@ -48,7 +48,7 @@ public struct CoordinatorState: Equatable, Sendable {
             else {
                 return .unchanged(.outdated)
             }
-            self.topology = next
+            self.topology = next.reviewingWitnesses()
             if next.ring.backups != topology.ring.backups { backups.removeCounts() }
             addresses.note(command, topology)
             operatorOverrides.removeDrains { next.isMember($0.member, bootID: $0.bootID) }
@@ -138,6 +138,7 @@ extension Topology {
             guard let index = memberIndex(of: id), members[index].bootID == bootID else {
                 return nil
             }
+            if departure == .silent { return try losingEarly(members[index]) }
             return departure.mayReturn
                 ? try losing(id) : try changing(members: members.filter { $0.id != id })
         case .flush: return try flushed()
@@ -145,6 +146,8 @@ extension Topology {
         case .tell(let addresses): return try withReportedAddresses(addresses)
         // Start an epoch even if nothing changes, because older releases see a `newEpoch`.
         case .answer(let softly): return try answering(softly: softly)
+        case .failOver(let isFast): return try failingOver(fast: isFast)
+        case .listWitnesses(let nodes): return try listing(witnesses: nodes)
         case .followMode(let mode): return try setting(mode)
         case .follow(let function, let homes): return try following(function, homes)
         case .beginCrossing(let epoch): return try Relabelling(self).beginning(asOf: epoch)

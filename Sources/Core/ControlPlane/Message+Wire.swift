@@ -23,6 +23,8 @@ extension Message {
         case .heatReport(let report): writer.part(report, field: 11)
         case .clients(let message): writer.presentBytes(message, field: 25)
         case .restartOrder(let bootID): writer.presentFixed64(bootID, field: 40)
+        case .witnessRequest(let request): writer.part(request, field: 41)
+        case .witnessAnswer(let answer): writer.part(answer, field: 42)
         case .lockRenewal(let renewal): writer.part(renewal, field: 60)
         case .lockVerdict(let verdict): writer.part(verdict, field: 61)
         }
@@ -57,6 +59,8 @@ extension Message {
                 receiver = value == 0 ? nil : NodeID(value)
             case 25: body = .clients(try reader.bytes(field, limit: bytes.count))
             case 40: body = .restartOrder(bootID: try reader.fixed64(field))
+            case 41: body = .witnessRequest(try reader.part(field))
+            case 42: body = .witnessAnswer(try reader.part(field))
             case 60: body = .lockRenewal(try reader.part(field))
             case 61: body = .lockVerdict(try reader.part(field))
             default: try reader.skip(field)
@@ -90,6 +94,7 @@ extension LeaseRequest: ProtobufMessage {
         try fields.varint(17, &restampedEpoch)
         try fields.code(40, &restart)
         try fields.varint(41, &predecessor)
+        try fields.part(42, &testimony)
     }
 }
 

@@ -31,6 +31,10 @@ public struct Message: Equatable, Sendable {
         case leaseRequest(LeaseRequest)
         /// The leader's answer to a lease request.
         case leaseResponse(LeaseResponse)
+        /// An owner's request to a witness for the short lease.
+        case witnessRequest(WitnessRequest)
+        /// A witness's answer.
+        case witnessAnswer(WitnessAnswer)
         /// A report to the leader on the items in the sender's ranges.
         case rangeReport(RangeReport)
         /// A report to the leader on a hand-off's progress.
@@ -53,8 +57,16 @@ public struct Message: Equatable, Sendable {
     /// early.
     public var isTimed: Bool {
         switch body {
-        case .leaseRequest, .lockRenewal: true
+        case .leaseRequest, .witnessRequest, .lockRenewal: true
         case .raft(let inner): if case .voteResponse = inner.body { true } else { false }
+        default: false
+        }
+    }
+
+    /// True if the message may travel in a datagram.
+    public var fitsDatagram: Bool {
+        switch body {
+        case .swim, .witnessRequest, .witnessAnswer: true
         default: false
         }
     }
@@ -101,6 +113,8 @@ public struct LeaseRequest: Equatable, Sendable {
     public var restart = RestartNotice.none
     /// The boot ID of the process that this one succeeds, which has given its lease back; else 0.
     public var predecessor: UInt64 = 0
+    /// The node's findings as a witness, if it has any.
+    var testimony: Testimony?
 }
 
 /// The leader's answer to a request for a lease.

@@ -18,6 +18,8 @@ public enum Request: Equatable, Sendable {
     case newEpoch
     /// Switch soft answers on or off.
     case answer(softly: Bool)
+    /// Switch the fast failover on or off.
+    case failOver(fast: Bool)
     /// Choose whether the cluster follows its clients.
     case followMode(FollowMode)
     /// Move the keys to where clients with this function ask for them; answered when that is

@@ -46,9 +46,6 @@ public struct ControlPlaneSettings: Equatable, Sendable {
     /// The time for which a new leader keeps leading despite a slow disk, because another
     /// election would also need disk writes.
     public var diskTrialMilliseconds = 15_000
-    /// The minimum milliseconds between member removals, to limit the damage if members are
-    /// wrongly declared dead.
-    public var removalMilliseconds = 50
     /// Milliseconds between the leader's checks for needed changes while the cluster is idle.
     public var lookMilliseconds = 100
     /// True if arcs move with their items by hand-off; otherwise new members take over empty
@@ -79,6 +76,8 @@ public struct ControlPlaneSettings: Equatable, Sendable {
     public var release = Release()
     /// The timeout of a client's or operator's request, in milliseconds.
     public var requestMilliseconds = 5_000
+    /// The rations of early removals.
+    public var failover = FailoverSettings()
     /// The rules and times of a graceful stop.
     public var stop = StopSettings()
     /// The maximum number of requests in flight; more are refused.

@@ -10,7 +10,8 @@ extension Topology {
             epoch: epoch, ring: ring, members: members, overrides: overrides, records: records,
             handOffs: handOffs, formerOwners: previousOwners, toldAddresses: reportedAddresses,
             clientListNumber: clientListNumber, addressBounds: addressBounds.entries,
-            backups: backups, backedUpArcs: backedUpArcs, leavingMembers: leavingMembers
+            backups: backups, backedUpArcs: backedUpArcs, leavingMembers: leavingMembers,
+            witnesses: witnesses == Witnesses() ? nil : witnesses
         ).protobuf
     }
 
@@ -34,6 +35,7 @@ extension Topology {
         backups = parts.backups
         backedUpArcs = parts.backedUpArcs.sortedByMark()
         leavingMembers = parts.leavingMembers
+        witnesses = parts.witnesses ?? Witnesses()
         try TopologyRules(self).checkBackups()
     }
 }
@@ -55,6 +57,7 @@ private struct TopologyParts: ProtobufMessage {
     var backups: [Backup] = []
     var backedUpArcs: [BackedUpArc] = []
     var leavingMembers: [NodeID] = []
+    var witnesses: Witnesses?
 
     mutating func visit(_ fields: inout ProtobufFields) throws(ProtobufError) {
         // Release 0.3.0 would ignore the roles, so it gets no epoch and rejects the table.
@@ -72,6 +75,7 @@ private struct TopologyParts: ProtobufMessage {
         try fields.parts(40, &backedUpArcs, limit: BackedUpArc.limit)
         try fields.ids(41, &leavingMembers, limit: HashRing.memberLimit)
         if !fields.isWriting || !backedUpArcs.isEmpty { try fields.varint(42, &epoch) }
+        try fields.part(43, &witnesses)
         try fields.require(2)
     }
 }
@@ -130,6 +134,7 @@ extension RingSettings: ProtobufMessage {
             try fields.code(34, &written)
             kind = written.kind
         }
+        try fields.bool(35, &failsOverFast)
         try fields.require(1)
     }
 }

@@ -41,6 +41,8 @@ public struct Topology: Equatable, Sendable {
     var backedUpArcs: [BackedUpArc]
     /// The members that are giving up their keys, and so their backup roles too.
     public internal(set) var leavingMembers: [NodeID]
+    /// The witnesses of the fast failover.
+    public internal(set) var witnesses: Witnesses
     /// The arcs derived from the fields above, cached because every change and every routing table
     /// needs them.
     let layout: ArcLayout
@@ -91,6 +93,7 @@ public struct Topology: Equatable, Sendable {
         backups = former?.backups ?? []
         backedUpArcs = former?.backedUpArcs ?? []
         leavingMembers = former?.leavingMembers ?? []
+        witnesses = former?.witnesses ?? Witnesses()
         clientListNumber = former?.clientListNumber ?? 0
         guard (1...Version.epochLimit).contains(epoch) else {
             throw .epochOutOfRange(epoch: epoch, limit: Version.epochLimit)

@@ -13,6 +13,18 @@ extension RaftInstance {
             by: .milliseconds(range.lowerBound) + .nanoseconds(extra))
     }
 
+    /// Sets a voter's election timeout by its place among the followers of `leader`.
+    mutating func takeTurn(after leader: NodeID, at now: Instant) {
+        let followers = configuration.voters.filter { $0 != leader }
+        guard followers.contains(id) else { return }
+        let range = settings.electionMilliseconds
+        // The others refuse their votes until the shortest timeout has passed for them too.
+        let first = range.lowerBound + (range.upperBound - range.lowerBound) / 15
+        let step = (range.upperBound - first) / followers.count
+        let place = followers.count { $0 < id }
+        electionDeadline = now.advanced(by: .milliseconds(first + place * step))
+    }
+
     /// Returns true if this server is the leader or heard from it within the minimum election
     /// timeout.
     ///

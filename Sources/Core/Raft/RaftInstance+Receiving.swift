@@ -93,6 +93,7 @@ extension RaftInstance {
         ballots = []
         loyalUntil = now.advanced(by: settings.loyalty)
         drawElectionDeadline(at: now)
+        if settings.standsInOrder { takeTurn(after: sender, at: now) }
         return true
     }
 

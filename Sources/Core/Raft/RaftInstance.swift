@@ -117,7 +117,7 @@ public struct RaftInstance: Sendable {
     /// This server's ID.
     public let id: NodeID
     /// The server's timeouts and limits.
-    public let settings: Settings
+    public private(set) var settings: Settings
 
     var random: SeededGenerator
     /// Term and vote (Figure 2, "Persistent state").
@@ -201,6 +201,9 @@ public struct RaftInstance: Sendable {
         // A sole voter can elect itself immediately.
         if configuration.voters == [id] { electionDeadline = now }
     }
+
+    /// Changes ``Settings/standsInOrder``.
+    public mutating func standInOrder(_ isOrdered: Bool) { settings.standsInOrder = isOrdered }
 
     /// Advances the protocol by one input.
     ///

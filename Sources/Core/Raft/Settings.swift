@@ -21,6 +21,9 @@ extension RaftInstance {
         /// the leader, and how long a leader stays in office without a majority.
         public var electionMilliseconds = 300...600
 
+        /// True if the voters replace a silent leader in a fixed order, so that no vote is split.
+        public var standsInOrder = false
+
         /// True if this server may vote and start an election.
         ///
         /// This must be false for a server without a disk, unless it is the only server.

@@ -5,6 +5,8 @@ public import Placement
 public enum FoundingOption: Equatable, Sendable {
     /// `--outage-answers`.
     case outageAnswers(areSoft: Bool)
+    /// `--failover`.
+    case failover(isFast: Bool)
     /// `--follow`.
     case follow(FollowMode)
     /// `--client-hash`.
@@ -21,7 +23,7 @@ public enum FoundingOption: Equatable, Sendable {
         let (name, value) = words
         let remedy =
             switch self {
-            case .outageAnswers, .follow: "change it with `kiln \(name) \(value)`"
+            case .outageAnswers, .failover, .follow: "change it with `kiln \(name) \(value)`"
             case .clientHash: "`kiln clients` shows what the cluster has learned"
             case .placement, .withoutQuorum: "it cannot be changed"
             }
@@ -33,6 +35,7 @@ public enum FoundingOption: Equatable, Sendable {
     private func inForce(_ topology: Topology) -> Self {
         switch self {
         case .outageAnswers: .outageAnswers(areSoft: topology.ring.answersSoftly)
+        case .failover: .failover(isFast: topology.ring.failsOverFast)
         case .follow(let mode): .follow(topology.placement.mayFollow ? topology.followMode : mode)
         case .clientHash: .clientHash(topology.function)
         case .placement: .placement(topology.ring.kind)
@@ -43,6 +46,7 @@ public enum FoundingOption: Equatable, Sendable {
     private var words: (name: String, value: String) {
         switch self {
         case .outageAnswers(let areSoft): ("outage-answers", areSoft ? "soft" : "errors")
+        case .failover(let isFast): ("failover", FailoverReport.word(isFast: isFast))
         case .follow(let mode): ("follow", "\(mode)")
         case .clientHash(let function): ("client-hash", "\(function)")
         case .placement(let kind): ("placement", "\(kind)")

@@ -42,7 +42,8 @@ struct Kiln: ParsableCommand {
                     MembersCommand.self, RingCommand.self, FollowCommand.self,
                     RaftCommand.self, RebalanceCommand.self,
                     DrainCommand.self, WeightCommand.self, LeaveCommand.self, ForgetCommand.self,
-                    OutageAnswersCommand.self, AfterOutageCommand.self, BackupCommand.self,
+                    OutageAnswersCommand.self, FailoverCommand.self, AfterOutageCommand.self,
+                    BackupCommand.self,
                 ]),
             CommandGroup(
                 name: "Other",

@@ -67,6 +67,7 @@ struct NearOptions: ParsableArguments {
             ("--backup", !survival.backups.isEmpty), ("--flash", survival.flash != nil),
             ("--after-outage", survival.afterOutage != nil), ("--keep-vote", survival.keepVote),
             ("--outage-answers", options.outageAnswers != nil),
+            ("--failover", survival.failover != nil),
             ("--follow", options.follow != nil), ("--client-hash", options.clientHash != nil),
         ]
         if let (option, _) = membersOnly.first(where: \.1) {

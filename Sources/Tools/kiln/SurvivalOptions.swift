@@ -43,6 +43,14 @@ struct SurvivalOptions: ParsableArguments {
     var afterOutage: AfterOutage?
 
     @Option(
+        help: ArgumentHelp(
+            "How soon a lost node is replaced. fast: after about 0.7 s, if three voters run;"
+                + " patient: after 2 to 3 s. Applies when the cluster is created;"
+                + " `kiln failover` changes it. (default: patient)",
+            valueName: "timing"))
+    var failover: FailoverTiming?
+
+    @Option(
         name: .customLong("backup"),
         help: ArgumentHelp(
             "Keep the keys with this percent-encoded prefix through the loss of one machine. May"
@@ -101,6 +109,14 @@ struct SurvivalOptions: ParsableArguments {
             throw ValidationError("--keep-vote needs a cluster: add --join or --bootstrap-expect")
         }
         node.cluster?.resilience.keepsVote = keepVote
+        if let failover {
+            guard node.cluster != nil else {
+                throw ValidationError(
+                    "--failover needs a cluster: add --join or --bootstrap-expect")
+            }
+            node.cluster?.ring.failsOverFast = failover == .fast
+            node.cluster?.foundingOptions.append(.failover(isFast: failover == .fast))
+        }
         if let backupReserve { node.cluster?.resilience.backupReservePercent = backupReserve }
         node.memoryFile = memoryFile
         node.saveFile = saveTo

@@ -18,6 +18,7 @@ struct Arguments {
                            finds it must pass without it; list prints the names
           --backups        every cluster backs up some keys
           --guests         every cluster has two guests (default: a third of the seeds)
+          --fast           every cluster is created with the fast failover
           --flash          every node has a disk for evicted values, which is slow and fails
           --follow KIND    every cluster follows functions of this kind: ring, mod, jump,
                            rendezvous or rules (default: the seed decides, also on none)
@@ -40,6 +41,7 @@ struct Arguments {
     var hasBackups = false
     var hasFlash = false
     var hasGuests = false
+    var failsOverFast = false
     var isTraced = false
     var runsTwice = false
     var measures = false
@@ -54,6 +56,7 @@ struct Arguments {
             case "--trace": isTraced = true
             case "--backups": hasBackups = true
             case "--guests": hasGuests = true
+            case "--fast": failsOverFast = true
             case "--flash": hasFlash = true
             case "--first": stopsAtFirst = true
             case "--twice": runsTwice = true
@@ -110,7 +113,7 @@ struct Arguments {
             isTraced: isTraced)
         options.followedKind = followedKind
         (options.hasBackups, options.hasFlash) = (hasBackups, hasFlash)
-        options.hasGuests = hasGuests
+        (options.hasGuests, options.failsOverFast) = (hasGuests, failsOverFast)
         return options
     }
 }

@@ -36,11 +36,12 @@ struct SeedRunner {
         let drawsGuests = arguments.simulated == .cluster && required == nil
         let guests = arguments.hasGuests || drawsGuests ? CoverageEvent.guests : []
         let usual = arguments.hasGuests ? [] : arguments.simulated.expectedCoverage
-        let missing = ((required ?? usual) + guests).filter {
+        let failover = arguments.failsOverFast ? CoverageEvent.failover : []
+        let missing = ((required ?? usual) + guests + failover).filter {
             coverage[$0] == 0
         }
         say("coverage:")
-        for event in arguments.simulated.expectedCoverage + guests
+        for event in arguments.simulated.expectedCoverage + guests + failover
             + (arguments.hasFlash ? CoverageEvent.flash + CoverageEvent.rareFlash : [])
         { say("  \(event) \(coverage[event])") }
         say("digest of all seeds: \(String(digest, radix: 16))")
@@ -127,7 +128,7 @@ struct SeedRunner {
         let followed =
             (options.followedKind.map { " --follow \($0.rawValue)" } ?? "")
             + (options.hasBackups ? " --backups" : "") + (options.hasFlash ? " --flash" : "")
-            + (options.hasGuests ? " --guests" : "")
+            + (options.hasGuests ? " --guests" : "") + (options.failsOverFast ? " --fast" : "")
         say("seed \(report.seed) FAILED at \(violation)")
         say(
             "  replay: kiln-simulate --protocol \(arguments.simulated.rawValue) --seeds "

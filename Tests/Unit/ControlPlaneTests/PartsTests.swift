@@ -243,7 +243,11 @@ import Testing
         .endCrossing(asOf: 7),
     ]
 
-    static let commands = following + others
+    private static let failingOver: [Command] = [
+        .failOver(fast: true), .failOver(fast: false), .listWitnesses([]), .listWitnesses([a]),
+    ]
+
+    static let commands = following + failingOver + others
 
     private static let others: [Command] =
         [.join(member("a", weight: 3, bootID: 77)), .flush, .newEpoch, .split(.position(.max))]

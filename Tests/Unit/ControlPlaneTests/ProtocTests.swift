@@ -61,7 +61,17 @@ import Testing
         let verdicts = [.renewed, .notFound, .otherToken, .needsEntry].map {
             Message.Body.lockVerdict(LockVerdict(bootID: 1, request: 2, finding: $0))
         }
-        let others = ([.lockRenewal(renewal)] + verdicts).map {
+        var request = LeaseRequest.blank
+        request.testimony = Testimony(epoch: 1, accused: [NodeID(2)], confirmedEpoch: 3)
+        let aboutWitnesses: [Message.Body] = [
+            .leaseRequest(request),
+            .witnessRequest(
+                WitnessRequest(clock: 1, installedEpoch: 2, listEpoch: 3, isOverStream: true)),
+            .witnessAnswer(
+                WitnessAnswer(
+                    clock: 1, bootID: 2, isGranted: true, removalEpoch: 3, isOverStream: true)),
+        ]
+        let others = ([.lockRenewal(renewal)] + verdicts + aboutWitnesses).map {
             Message(sender: NodeID(1), bootID: 3, cluster: 4, receiver: NodeID(2), body: $0)
         }
         for message in PartsTests.messages + others {

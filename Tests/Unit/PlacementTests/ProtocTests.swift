@@ -38,6 +38,11 @@ import Testing
         withRoles.backedUpArcs[0].isReturning = true
         let hiding = withRoles.hidingOlderValues(at: NodeID(7))
         samples.append(try #require(try hiding.backingUp(adding: [[9]], removing: [])))
+        var four = members(4)
+        for index in four.indices { four[index].protocolVersion = Witnesses.protocolVersion }
+        let witnessed = try Topology(founding: four).failingOver(fast: true)
+            .listing(witnesses: four.map(\.id))
+        samples.append(try witnessed.losingEarly(four[0]))
         for topology in samples {
             let bytes = try schema.pass(topology.protobuf, as: "Topology")
             #expect(try Topology(protobuf: bytes) == topology)

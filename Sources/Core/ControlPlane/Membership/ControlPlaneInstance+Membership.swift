@@ -65,7 +65,7 @@ extension ControlPlaneInstance {
         identity.cluster = cluster
         identity.isVoteVoid = false
         if hasDisk {
-            unannounced = cluster
+            foundingSteps.unannounced = cluster
             writesInFlight += 1
             writeBegan = now
             effects.append(
@@ -91,8 +91,8 @@ extension ControlPlaneInstance {
     /// If this node crashed before that, nodes that had joined would belong to a cluster that is
     /// gone.
     mutating func announceFounding(at now: Instant, _ effects: inout [Effect]) {
-        guard writesInFlight == 0, let cluster = unannounced else { return }
-        unannounced = nil
+        guard writesInFlight == 0, let cluster = foundingSteps.unannounced else { return }
+        foundingSteps.unannounced = nil
         stepSWIM(.founded(cluster: cluster), at: now, &effects)
     }
 
@@ -119,11 +119,11 @@ extension ControlPlaneInstance {
             swim.cluster == 0
         else { return }
         guard Founding.isDue(at: id, expecting: count, members: swim.members) else {
-            completeSince = nil
+            foundingSteps.completeSince = nil
             return
         }
-        let since = completeSince ?? now
-        completeSince = since
+        let since = foundingSteps.completeSince ?? now
+        foundingSteps.completeSince = since
         let news: Duration = .milliseconds(settings.newsMilliseconds)
         guard now >= since.advanced(by: news) else { return }
         found(ring, at: now, &effects)
@@ -286,7 +286,14 @@ extension ControlPlaneInstance {
             }
             extendHistory(by: inner)
             stepRaft(.received(inner, from: message.sender), at: now, &effects)
-            if case .heartbeat = inner.body { askForLeaseWithHeartbeat(at: now, &effects) }
+            guard case .heartbeat = inner.body else { return }
+            askForLeaseWithHeartbeat(at: now, &effects)
+            askWitnessesIfDue(withHeartbeat: true, at: now, &effects)
+        case .witnessRequest(let request):
+            answer(
+                request, from: message.sender, bootID: message.bootID, to: address, at: now,
+                &effects)
+        case .witnessAnswer(let answer): receive(answer, from: message.sender, at: now, &effects)
         case .leaseRequest(let request):
             guard request.bootID == message.bootID else { return }
             receive(request, from: message.sender, at: now, &effects)

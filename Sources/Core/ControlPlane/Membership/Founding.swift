@@ -52,3 +52,13 @@ extension SWIMInstance.Metadata {
     /// True if the member may found a cluster; the first table needs a node that owns keys.
     fileprivate var canFound: Bool { !onlyJoins && weight > 0 }
 }
+
+/// The steps by which a node founds a cluster.
+struct FoundingSteps: Sendable {
+    /// The ID of the cluster that this node has just founded; nil once that cluster is on disk and
+    /// has been announced.
+    var unannounced: UInt64?
+    /// The time since which all expected nodes have been up and this node has been the one that
+    /// should found the cluster.
+    var completeSince: Instant?
+}

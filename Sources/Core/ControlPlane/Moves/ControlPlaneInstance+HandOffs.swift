@@ -55,7 +55,7 @@ extension ControlPlaneInstance {
         guard epoch <= installedEpoch else { return }
         if lease.delivered < handOff.id {
             lease.delivered = handOff.id
-            effects.append(.leaseChanged(lease))
+            effects.append(.leaseChanged(usableLease))
         }
         guard epoch <= servableEpoch else { return }
         tell(HandOffReport(id: handOff.id, news: .delivered), at: now, &effects)

@@ -34,6 +34,6 @@ extension ControlPlaneInstance {
         reopening.epoch = reopening.clearedEpoch(of: self)
         guard let epoch = reopening.epoch, installedEpoch >= epoch else { return }
         lease.isReopening = false
-        effects.append(.leaseChanged(lease))
+        effects.append(.leaseChanged(usableLease))
     }
 }

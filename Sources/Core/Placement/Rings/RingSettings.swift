@@ -48,6 +48,8 @@ public struct RingSettings: Hashable, Sendable {
     public var afterOutage = AfterOutage.keep
     /// The keys that are backed up; operators can change this later.
     public var backups = BackupList()
+    /// True if the leader lists ``Witnesses`` whenever it can; operators can change this later.
+    public var failsOverFast = false
 
     /// Creates settings.
     public init(

@@ -20,7 +20,7 @@ public struct ServeGate: Sendable {
         /// the cluster is configured to allow stale values.
         case stale(notBefore: Version)
         /// This node owns the key but cannot serve it yet, because the previous owner may still be
-        /// serving it or has not delivered its last writes.
+        /// serving it or has not delivered its last writes, or the short lease is being renewed.
         case unsettled
         /// Another member owns the key; the value is its index in the topology.
         case forward(Int)
@@ -54,7 +54,11 @@ public struct ServeGate: Sendable {
     public let table: RoutingTable
     /// The most recent epoch in which this node acquired one of its arcs.
     @usableFromInline let newestOwnEpoch: UInt64
+    /// The oldest epoch under which other nodes may have sent a request that is executed.
+    @usableFromInline let oldestRequestEpoch: UInt64
     @usableFromInline var isHeld = false
+    /// True if the short lease has just lapsed, so that commands should wait for its renewal.
+    public private(set) var isRenewing = false
     @usableFromInline var settled: UInt64 = 0
     @usableFromInline var delivered: UInt64 = 0
     /// True if this node may serve all keys that it owns.
@@ -63,6 +67,9 @@ public struct ServeGate: Sendable {
     /// True if, moreover, each arc has one minimum version.
     @usableFromInline var isPlain = false
     @usableFromInline let servesStale: Bool
+    private let hasWitnesses: Bool
+    /// The longest time by which a serve lease outlasts a short lease.
+    private static var longestLapse: Interval { .milliseconds(1_300) }
 
     /// Creates a gate for `table`.
     ///
@@ -71,6 +78,10 @@ public struct ServeGate: Sendable {
         self.table = table
         newestOwnEpoch = table.newestOwnEpoch
         servesStale = table.topology.ring.servesStale
+        let witnesses = table.topology.witnesses
+        hasWitnesses = !witnesses.nodes.isEmpty
+        oldestRequestEpoch =
+            table.ownIndex.map { witnesses.removalEpoch(of: table.topology.members[$0].id) } ?? 0
     }
 
     /// Records the state of the serve lease at the start of an event loop iteration.
@@ -80,6 +91,7 @@ public struct ServeGate: Sendable {
         delivered = lease.delivered
         servesAll = isHeld && newestOwnEpoch <= settled && table.awaitedHandOff <= delivered
         isPlain = servesAll && table.backups == nil
+        isRenewing = !isHeld && hasWitnesses && lease.hasLapsed(within: Self.longestLapse, at: now)
     }
 
     /// Decides whether to serve, forward or refuse a key, given its precomputed hash.
@@ -113,7 +125,8 @@ public struct ServeGate: Sendable {
             gate.pointee.table.backups?.minVersion(
                 of: key, arc: route.arc, ordinary: record.minVersion) ?? record.minVersion
         if gate.pointee.isHeld { return .serve(notBefore: lowest) }
-        return gate.pointee.servesStale ? .stale(notBefore: lowest) : .withhold
+        if gate.pointee.servesStale { return .stale(notBefore: lowest) }
+        return gate.pointee.isRenewing ? .unsettled : .withhold
     }
 
     /// Returns the lowest version with which this node may answer a read as the key's backup node.
@@ -163,10 +176,12 @@ public struct ServeGate: Sendable {
     ///
     /// `epoch` is the epoch of the sender's routing table, and `deadline` is the latest time to
     /// execute the request. An older epoch is no reason to refuse, because this node checks the
-    /// key's owner in its own table.
+    /// key's owner in its own table. But after an early removal, the senders have given up their
+    /// older requests.
     @inlinable @inline(__always)
     public func refusal(epoch: UInt64, deadline: Instant, at now: Instant) -> Refusal? {
         if epoch > table.epoch { return .behind }
-        return deadline < now ? .expired : nil
+        if deadline < now { return .expired }
+        return epoch < oldestRequestEpoch ? .moved : nil
     }
 }

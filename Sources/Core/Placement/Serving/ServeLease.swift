@@ -37,4 +37,9 @@ public struct ServeLease: Equatable, Sendable {
     public func covers(arcEpoch epoch: UInt64, at now: Instant) -> Bool {
         now < end && epoch <= settled
     }
+
+    /// Returns true if a lease that is over has ended recently, and was not dropped.
+    func hasLapsed(within time: Interval, at now: Instant) -> Bool {
+        end.nanoseconds > 0 && now - end < time
+    }
 }

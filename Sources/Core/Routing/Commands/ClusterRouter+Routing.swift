@@ -90,7 +90,8 @@ extension ClusterRouter {
     ) -> Bool {
         guard let gate, !connection.isPeer, !isBackedUp(key),
             outages.returnWait.holds(
-                key.bytes, hash, ServeGate.verdict(gate, key.bytes, hash), at: now.instant)
+                key.bytes, hash, ServeGate.verdict(gate, key.bytes, hash),
+                isRenewing: gate.pointee.isRenewing, at: now.instant)
         else { return false }
         let number = queue(of: &connection)
         responder.pause(number, for: .arcs, on: 0)

@@ -140,7 +140,9 @@ extension Forwarder {
         guard let looked = links[link] else { return }
         if looked.pointee.hold != nil { reviewHold(of: link, &responder) }
         if let open = looked.pointee.state.open {
-            if open.pointee.inFlight > 0, !open.pointee.watch.isExcused {
+            if open.pointee.inFlight > 0, !open.pointee.watch.isExcused,
+                faults.hasBackups || open.pointee.mayHaveExpired(at: now)
+            {
                 loseExpired(on: link, looked, open, isReceiving, &responder)
             }
             if faults.isWatchful || open.pointee.watch.isUnsettled {

@@ -35,7 +35,7 @@ extension Forwarder {
         let isFirst = isLate || epoch > 0 && request.attempts == 1
         if isLate, now < request.beganAt + Outage.limit { request.postponeDeadline(from: now) }
         var retry = ParkedCommand(request, text, for: .owner)
-        retry.due = max(notBefore, isFirst ? now : request.nextSending(at: now))
+        retry.due = max(notBefore, isFirst ? now : nextSending(of: request))
         retry.epoch = epoch
         let failed = link.flatMap { links[$0] }
         if let failed { links.activate(failed) }

@@ -72,7 +72,8 @@ public struct Forwarder: ~Copyable {
 
     /// Installs a new routing table.
     mutating func install(_ table: RoutingTable, _ responder: inout Responder) {
-        for number in links.install(table, effects: &responder.effects) {
+        let (retired, former) = (links.install(table, effects: &responder.effects), epoch)
+        for number in retired {
             // Keep the link until the departing node has answered the requests in flight.
             links[number]?.pointee.isRetiring = true
             removeIfRetired(number, &responder)
@@ -81,5 +82,6 @@ public struct Forwarder: ~Copyable {
         repeats.isEnabled = table.topology.hasBackupRoles
         self.table = table
         epoch = table.epoch
+        giveUpRemovedOwner(among: retired, after: former, &responder)
     }
 }

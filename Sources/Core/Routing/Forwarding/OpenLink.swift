@@ -167,6 +167,12 @@ struct OpenLink: ~Copyable {
         while oldest < next && requests[place(of: oldest)] == nil { oldest += 1 }
     }
 
+    /// Returns false if no request's deadline has passed.
+    @inline(__always)
+    func mayHaveExpired(at now: Instant) -> Bool {
+        !stragglers.isEmpty || requests[place(of: oldest)]?.deadline ?? now <= now
+    }
+
     /// Removes and returns the oldest request if its deadline, plus `extra`, has passed.
     mutating func takeExpired(at now: Instant, extendedBy extra: Interval? = nil) -> PendingRequest?
     {

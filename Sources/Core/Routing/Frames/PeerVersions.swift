@@ -1,5 +1,6 @@
 // Two nodes use the newest protocol version that both support. This allows a rolling upgrade,
 // during which the old and new releases serve together.
+internal import Placement
 
 /// The versions of the peer protocol.
 ///
@@ -21,8 +22,10 @@ public enum PeerVersions {
     public static let tunnels: UInt16 = 21
     /// The version in which a near node can drop the copies of a prefix; its renewals say so.
     public static let prefixRecalls: UInt16 = 22
+    /// The version with the witnesses of the fast failover.
+    public static let witnesses = Witnesses.protocolVersion
     /// The newest version that this release supports; each new message gets a named number here.
-    public static let latest = prefixRecalls
+    public static let latest = witnesses
 
     /// Negotiates the version to use with the sender of `hello`.
     ///

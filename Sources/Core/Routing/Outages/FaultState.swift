@@ -13,6 +13,10 @@ struct FaultState {
     private(set) var isWatchful = false
     /// The time for which requests wait if all owners fall silent together.
     var interruptionWait = Outage.writeWait
+    /// The age of an outage up to which writes wait for the owner, each for at most 400 ms.
+    private var longestWriteWait = Outage.writeWait
+    /// The time until which the next owners after an early removal are expected to begin.
+    var takeoverEnd = Instant.distantPast
     /// The owed deletes that have ended since `LoopOutages` last looked.
     var deleteResults: [(number: Int, result: OwedDeletes.Result)] = []
     /// True if a write may have waited for long enough to begin a ``SlowReply``.
@@ -46,6 +50,8 @@ struct FaultState {
     mutating func install(_ table: RoutingTable, isGuest: Bool = false) {
         answersSoftly = table.topology.ring.answersSoftly
         hasBackups = !table.topology.ring.backups.isEmpty
+        let hasWitnesses = !table.topology.witnesses.nodes.isEmpty
+        longestWriteWait = hasWitnesses ? Outage.deleteWait : Outage.writeWait
         isWatchful = answersSoftly || hasBackups || isGuest || waitsOutInterruptions
     }
 
@@ -116,7 +122,7 @@ struct FaultState {
             retry.isOverdue = now >= end
             return true
         }
-        let end = began + Outage.writeWait
+        let end = min(start + Outage.writeWait, began + longestWriteWait)
         retry.due = min(retry.due, end)
         if now >= end || !isWhole { retry.giveUp(at: now) }
         return true

@@ -197,8 +197,8 @@ struct LoopOutages {
         // A write that was sent can be executed until its deadline.
         let others = forwarder.endOfWrites(to: write.request.hash)
         let since = write.sent == nil ? others : max(others, write.request.deadline)
-        let repetition = write.sent?.sending.attempt.map {
-            OwedDeletes.Target.unlessExecuted($0.first)
+        let repetition = write.sent.flatMap { owner, sending in
+            sending.attempt.map { OwedDeletes.Target.unlessExecuted($0.first, sentTo: owner) }
         }
         guard let answer = write.answer,
             deletes.owe(
@@ -227,6 +227,11 @@ struct LoopOutages {
         if write.stage == .owed, let ownership = write.answer.flatMap({ settled[$0.key] }) {
             write.stage = .deleted
             isUnknown = !write.isErased(by: ownership)
+            if let (owner, sending) = write.sent, ownership.owner != owner,
+                forwarder.isVoid(requestTo: owner, sentIn: sending.epoch)
+            {
+                write.sent?.sending.steadyDeadline = .distantPast
+            }
         }
         guard write.stage == .deleted, !isUnknown, let text = write.answer?.late else {
             if write.stage == .owed && now < write.end { return write }

@@ -25,8 +25,8 @@ struct OwedDeletes {
     /// The items that a delete is meant to remove.
     enum Target: Equatable, Sendable {
         case any
-        /// Any item, unless the owner has the receipt of this delete.
-        case unlessExecuted(RepeatedWrite)
+        /// Any item, unless the owner has the receipt of this delete, which a node was sent before.
+        case unlessExecuted(RepeatedWrite, sentTo: NodeID)
         /// The item with this CAS unique.
         case cas(UInt64)
         /// An item that would expire later than this.
@@ -172,9 +172,10 @@ struct OwedDeletes {
             let open = link.pointee.state.open, let debt = debts[key],
             let ownership = Self.ownership(of: key, forwarder)
         else { return false }
-        if case .unlessExecuted(let first) = debt.targets[0] {
+        if case .unlessExecuted(let first, let node) = debt.targets[0] {
             // The first attempt may run until then, and does not look for a receipt.
-            guard forwarder.now >= debt.since else { return false }
+            let isVoid = forwarder.isVoid(requestTo: node, sentIn: first.epoch)
+            guard forwarder.now >= debt.since || isVoid else { return false }
             open.pointee.noteRepeat(of: first)
         }
         var request = PendingRequest(

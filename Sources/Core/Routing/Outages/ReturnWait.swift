@@ -2,7 +2,8 @@
 //
 // Such a node still has its items, but may not serve them for about a second. A miss in that time
 // would end a session. A node whose clients kept asking while it lost its lease does not make them
-// wait, because nothing suggests that it is about to return.
+// wait, because nothing suggests that it is about to return. The exception is a lapse of the short
+// lease, whose renewal takes one round trip.
 internal import Placement
 internal import Primitives
 
@@ -20,6 +21,8 @@ struct ReturnWait {
     private var regainedAt: Instant?
     /// The end of the waiting; nil until the first command waits.
     private var end: Instant?
+    /// The end of the waiting for the short lease; nil until the first command waits for it.
+    private var renewalEnd: Instant?
     /// The keys that this process owned when it was removed from the table.
     private var formerKeys: ArcSet?
 
@@ -37,6 +40,7 @@ struct ReturnWait {
             regainedAt = nil
             return
         }
+        renewalEnd = nil
         let since = regainedAt ?? now
         regainedAt = since
         guard now - since >= Self.limit else { return }
@@ -54,8 +58,14 @@ struct ReturnWait {
 
     /// Returns true if a client's command on a key that this node does not serve now must wait.
     mutating func holds(
-        _ key: RawSpan, _ hash: KeyHash, _ verdict: ServeGate.Verdict, at now: Instant
+        _ key: RawSpan, _ hash: KeyHash, _ verdict: ServeGate.Verdict, isRenewing: Bool = false,
+        at now: Instant
     ) -> Bool {
+        if isRenewing, verdict == .unsettled {
+            let end = renewalEnd ?? now + Outage.writeWait
+            renewalEnd = end
+            if now < end { return true }
+        }
         if end == nil, let lastSign, now - lastSign >= Self.silence {
             end = now + Self.limit
         }

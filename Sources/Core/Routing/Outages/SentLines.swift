@@ -12,7 +12,7 @@ struct SentLines {
         /// The epoch of this node's table.
         let epoch: UInt64
         /// The write's deadline, in ``FaultState/steadyTime``.
-        let steadyDeadline: Instant
+        var steadyDeadline: Instant
         /// For a write that may be repeated, its first attempt and the deadline of this one.
         var attempt: (first: RepeatedWrite, end: Instant)?
     }

@@ -86,9 +86,16 @@ extension StatusFacts {
         if Set(owners.map(\.peer.host)).count == 1 {
             notes.append("The nodes share one address: if their host fails, all items are lost.")
         }
+        if problems.failover.isWanted {
+            notes.append(
+                problems.failover.reason.map { "The failover is patient for now, because \($0)." }
+                    ?? "The failover is fast.")
+        }
         let prefixes = problems.protection?.prefixes ?? []
         guard !prefixes.contains([]) else {
-            return .ok("Backups protect all keys against the loss of one \(unit).", notes.joined())
+            return .ok(
+                "Backups protect all keys against the loss of one \(unit).",
+                notes.joined(separator: " "))
         }
         let kept = prefixes.isEmpty ? "" : " Backups protect \(BackupPattern.list(prefixes))."
         // Without the margin, the sum's rounding error could add a whole percent.

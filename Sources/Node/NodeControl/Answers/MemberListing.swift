@@ -74,6 +74,7 @@ package struct MemberListing {
     var hasMajority = true
     var silentVoters: [String] = []
     var remedy: String?
+    var failover: FailoverReport?
     /// The near nodes that are no members.
     var guests: [JSONText] = []
 
@@ -86,6 +87,11 @@ package struct MemberListing {
         json.add("has_majority", hasMajority)
         json.add("silent_voters", silentVoters)
         json.add("remedy", optional: remedy)
+        if let failover {
+            var timing = JSONText()
+            failover.add(to: &timing)
+            json.add("failover", timing)
+        }
         return json
     }
 }

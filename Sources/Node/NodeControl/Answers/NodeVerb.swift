@@ -59,6 +59,8 @@ package struct NodeVerb: Equatable {
         NodeVerb("weight", "NAME W|own", .administrators),
         NodeVerb("outage-answers"), NodeVerb("outage-answers soft", "", .administrators),
         NodeVerb("outage-answers errors", "", .administrators),
+        NodeVerb("failover"), NodeVerb("failover fast", "", .administrators),
+        NodeVerb("failover patient", "", .administrators),
         NodeVerb("after-outage"), NodeVerb("after-outage auto", "", .administrators),
         NodeVerb("after-outage forget", "", .administrators),
         NodeVerb("after-outage keep", "", .administrators),

@@ -78,6 +78,9 @@ struct ChangeText: Equatable {
         case ("outage-answers", let setting):
             let text = "outage answers are now \(setting) on all nodes"
             self.init(text, orElse: text)
+        case ("failover", let setting):
+            let text = "the failover is now set to \(setting); `kiln failover` shows if it applies"
+            self.init(text, orElse: text)
         case ("after-outage", let setting):
             let text = "after-outage is now \(setting) on all nodes"
             self.init(text, orElse: text)

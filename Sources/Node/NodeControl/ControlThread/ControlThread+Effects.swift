@@ -80,7 +80,7 @@ extension ControlThread {
 
 // MARK: Datagrams
 
-// Gossip over UDP, with one sealed message per datagram.
+// Gossip and short leases over UDP, with one sealed message per datagram.
 
 extension ControlThread {
     /// The maximum datagrams read per iteration, so that links and clients are not starved.
@@ -106,11 +106,12 @@ extension ControlThread {
             // A sender with a wrong or missing cluster key gets no reply.
             let address = sender.text
             guard let text = cluster.keyring.open(buffer[..<count], .datagram, from: address),
-                let message = try? Message(protobuf: text), case .swim = message.body
+                let message = try? Message(protobuf: text), message.fitsDatagram
             else {
                 counters.datagramsRefused += 1
                 continue
             }
+            if message.isTimed { now = node.clock.now }
             step(.received(message, from: SWIMInstance.Address(address)))
         }
     }

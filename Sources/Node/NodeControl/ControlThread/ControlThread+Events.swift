@@ -140,6 +140,12 @@ extension ControlThread {
         case .newEpoch: "started a new epoch because item versions were running out"
         case .tell: "the list of members for clients was updated"
         case .answer(let softly): "outage answers are now \(softly ? "soft" : "errors")"
+        case .failOver(let isFast):
+            "the failover is now set to \(FailoverReport.word(isFast: isFast))"
+        case .listWitnesses([]): "the fast failover has no witnesses, so the patient one applies"
+        case .listWitnesses(let nodes):
+            "the witnesses of the fast failover are now "
+                + nodes.map { name(of: $0) }.sorted().joined(separator: ", ")
         case .followMode(let mode): "following the clients is now set to \(mode)"
         case .follow(.xxh3, _): "keys will return to placement by xxh3"
         case .follow(let function, _): "keys will move to where clients ask for them by \(function)"
@@ -296,7 +302,7 @@ extension Event {
             case .join, .admit, .remove: .member
             case .flush, .flushPrefixes, .discardItems: .flush
             case .newEpoch, .followMode, .tell, .answer, .afterOutage, .backUp, .backup,
-                .backupRoles:
+                .backupRoles, .failOver, .listWitnesses:
                 .cluster
             case .pin, .unpin: .hotKey
             case .lock: .lock

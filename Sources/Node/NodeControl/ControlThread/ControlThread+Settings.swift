@@ -97,7 +97,7 @@ extension ControlThread {
 
 // MARK: Outages
 
-// The settings for outages: `--outage-answers` and `--after-outage`.
+// The settings for outages: `--outage-answers`, `--failover` and `--after-outage`.
 
 extension ControlThread {
     private static func word(_ isSoft: Bool) -> String { isSoft ? "soft" : "errors" }
@@ -110,6 +110,18 @@ extension ControlThread {
         var json = header.json
         json.add("setting", Self.word(topology.ring.answersSoftly))
         json.add("in_force", Self.word(topology.ring.answersSoftly))
+        answer(request, json)
+    }
+
+    var failover: FailoverReport { FailoverReport(instance.failoverObstacle(at: now)) }
+
+    /// Replies with the setting `--failover`, and the timing that is in force.
+    func describeFailover(_ request: ControlRequest) {
+        guard instance.topology != nil else {
+            return complete(request, .unavailable(text(.noCluster)))
+        }
+        var json = header.json
+        failover.add(to: &json)
         answer(request, json)
     }
 

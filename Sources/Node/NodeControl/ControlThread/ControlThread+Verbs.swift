@@ -67,6 +67,9 @@ extension ControlThread {
         case ("outage-answers", 1): describeOutageAnswers(request)
         case ("outage-answers", 2) where words[1] == "soft" || words[1] == "errors":
             ask(.answer(softly: words[1] == "soft"), request)
+        case ("failover", 1): describeFailover(request)
+        case ("failover", 2) where words[1] == "fast" || words[1] == "patient":
+            ask(.failOver(fast: words[1] == "fast"), request)
         case ("backup", _): backup(Array(words.dropFirst()), request)
         case ("after-outage", 1...2): afterOutage(words.dropFirst().first, request)
         case ("clients", 1), ("follow", 1...2): answerAboutClients(words, request)
@@ -166,6 +169,7 @@ extension ControlThread {
         let voters = voterCount
         listing.header = header
         listing.guests = cluster.guests.json
+        listing.failover = failover
         listing.hasMajority = voters.isMajority
         listing.silentVoters = voters.silent
         listing.remedy = voters.isMajority ? nil : voters.remedy
@@ -355,7 +359,7 @@ extension ControlThread {
     private func statistics() -> String {
         let raft = instance.raft
         // Round up, so that 0 always means that the lease has expired.
-        let left = instance.lease.end.nanoseconds - now.nanoseconds
+        let left = instance.usableLease.end.nanoseconds - now.nanoseconds
         let leftMilliseconds = max(0, (left + 999_999) / 1_000_000)
         let live = instance.swim.members.count { $0.status == .alive } + 1
         let lines: [(String, String)] = [

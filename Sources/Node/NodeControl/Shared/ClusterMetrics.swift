@@ -92,6 +92,10 @@ package struct Problems: Sendable {
     package var quarantined: [String] = []
     /// The protection of the backed-up keys; nil if the cluster backs up none.
     package var protection: Protection?
+    /// The timing of a failover.
+    package var failover = FailoverReport()
+    /// The time until which ``failover`` is reused, unless ``protection`` changes.
+    fileprivate var failoverDue = Instant.distantPast
     /// The state from which ``protection`` was computed, which takes long in a large cluster.
     fileprivate var protectionBasis: (index: UInt64, down: [String])?
 }
@@ -167,6 +171,13 @@ extension ClusterMetrics {
         if problems.protectionBasis.map({ $0 != basis }) ?? true {
             problems.protectionBasis = basis
             problems.protection = control.protection.flatMap { $0.prefixes.isEmpty ? nil : $0 }
+            problems.failoverDue = control.now
+        }
+        // Only a ration ends by itself.
+        if control.now >= problems.failoverDue {
+            problems.failover = control.failover
+            let isFinal = problems.failover.reason == nil
+            problems.failoverDue = isFinal ? .distantFuture : control.now.advanced(by: .seconds(1))
         }
         firstShare.update(instance, at: control.now)
     }

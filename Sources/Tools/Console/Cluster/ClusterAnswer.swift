@@ -273,6 +273,17 @@ struct OutageSettingAnswer: ClusterAnswer {
     }
 }
 
+/// The reply to `kiln failover`.
+struct FailoverAnswer: ClusterAnswer {
+    let setting, inForce: String
+    let reason: String?
+
+    var heading: [(name: String, value: String)] {
+        let exception = reason.map { ", but \(inForce) for now, because \($0)" } ?? ""
+        return [("failover", printable(setting + exception))]
+    }
+}
+
 /// The reply to `kiln after-outage`.
 struct AfterOutageAnswer: ClusterAnswer {
     let setting, inForce: String

@@ -27,6 +27,8 @@ public struct ClusterReport: Report {
         public static let rebalancing = Kind(answer: RebalancingAnswer.self, hasHead: true)
         /// `kiln outage-answers`.
         public static let outageAnswers = Kind(answer: OutageSettingAnswer.self)
+        /// `kiln failover`.
+        public static let failover = Kind(answer: FailoverAnswer.self)
         /// `kiln backup`.
         static let backup = Kind(answer: BackupAnswer.self)
         /// `kiln after-outage`.

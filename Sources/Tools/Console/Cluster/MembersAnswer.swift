@@ -40,10 +40,13 @@ package struct MembersAnswer: ClusterAnswer {
     let nearNodes: [NearNode]?
     let leader, remedy: String?
     let hasMajority: Bool?
+    let failover: FailoverAnswer?
     /// True if the table has a column for the version, which scripts for 0.2.0 do not expect.
     var isWide = false
 
-    private enum CodingKeys: CodingKey { case members, nearNodes, leader, remedy, hasMajority }
+    private enum CodingKeys: CodingKey {
+        case members, nearNodes, leader, remedy, hasMajority, failover
+    }
 
     /// The advice for a cluster in which most voters run, but none is elected.
     private static let leaderlessAdvice = """
@@ -57,11 +60,12 @@ package struct MembersAnswer: ClusterAnswer {
     var heading: [(name: String, value: String)] {
         if let remedy { return [("majority", "none: \(printable(remedy))")] }
         guard leader != nil else { return [("if this lasts", Self.leaderlessAdvice)] }
-        guard let nearNodes else { return [] }
+        let timing = failover?.heading ?? []
+        guard let nearNodes else { return timing }
         let shown = nearNodes.prefix(8).map { printable("\($0.name) at \($0.address)") }
         let rest = nearNodes.count - shown.count
         let more = rest > 0 ? " and \(rest) more (see -o json)" : ""
-        return [("near nodes", shown.joined(separator: ", ") + more)]
+        return timing + [("near nodes", shown.joined(separator: ", ") + more)]
     }
 
     var rows: Table? {

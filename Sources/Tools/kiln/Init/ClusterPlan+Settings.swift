@@ -15,7 +15,7 @@ extension ClusterPlan {
     /// The options that matter only while a cluster is created.
     static let foundingOptions = [
         "bootstrap-expect", "after-outage", "backup", "follow", "outage-answers", "placement",
-        "without-quorum", "client-hash",
+        "without-quorum", "client-hash", "failover",
     ]
 
     /// All nodes, as the value of `join`.

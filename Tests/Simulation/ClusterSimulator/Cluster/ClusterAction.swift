@@ -187,6 +187,8 @@ extension Message {
         case .leaseResponse(let response):
             UInt64(bitPattern: response.clock) ^ response.settledEpoch &<< 40
                 ^ UInt64(response.milliseconds)
+        case .witnessRequest(let request): UInt64(bitPattern: request.clock)
+        case .witnessAnswer(let answer): UInt64(bitPattern: answer.clock)
         case .rangeReport(let report): report.epoch &<< 40 ^ UInt64(report.ranges.count)
         case .handOffReport(let report): report.id &<< 4
         case .heatReport(let report): report.operations ^ UInt64(report.arcs.count) &<< 40

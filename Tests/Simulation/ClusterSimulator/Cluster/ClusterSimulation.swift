@@ -41,6 +41,7 @@ enum ClusterSimulation {
                 try cluster.judgeDebts()
                 try cluster.retireGuests()
             }
+            try cluster.drillFailover()
             // The drills expect that no item is lost by itself.
             guard !options.hasFlash else { return report(on: &cluster, violation: nil) }
             try cluster.loseMachines()

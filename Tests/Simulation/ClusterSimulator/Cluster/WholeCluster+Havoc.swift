@@ -247,6 +247,7 @@ extension WholeCluster {
         }
         try follow(at: index)
         try changeBackups(at: index)
+        try disturbFailover(at: index)
         switch choices.below(1_000) {
         case 0..<25:
             try flush(nil, at: index)

@@ -193,6 +193,8 @@ extension WholeCluster {
         case .tableChanged(_, .join), .tableChanged(_, .admit): world.coverage.add(.joins)
         case .tableChanged(_, .remove(_, _, .died)): world.coverage.add(.deaths)
         case .tableChanged(_, .remove(_, _, .leaseless)): world.coverage.add(.leaselessRemovals)
+        case .tableChanged(_, .remove(_, _, .silent)): world.coverage.add(.earlyRemovals)
+        case .tableChanged(_, .listWitnesses): world.coverage.add(.witnessesListed)
         case .tableChanged(_, .remove(_, _, .forgotten)): world.coverage.add(.forgotten)
         case .tableChanged(_, .flush): world.coverage.add(.flushes)
         case .flushed: world.coverage.add(.prefixFlushes)

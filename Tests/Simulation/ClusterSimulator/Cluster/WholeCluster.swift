@@ -71,6 +71,8 @@ struct WholeCluster {
     var locking: SeededGenerator
     /// The random stream for kept items and releases.
     var keeping: SeededGenerator
+    /// The random stream for the fast failover.
+    var accusing: SeededGenerator
     var restarts: RestartObserver
 
     var plan: FaultPlan
@@ -103,6 +105,9 @@ struct WholeCluster {
         var machines = SeededGenerator(seed: options.seed, purpose: 63)
         settings.stop.keepsVote = machines.chance(permille: options.hasBackups ? 600 : 250)
         if settings.stop.keepsVote { settings.stop.lingerMilliseconds = 1_000 }
+        accusing = SeededGenerator(seed: options.seed, purpose: 80)
+        settings.failover.pauseForCluster = .seconds(2)
+        settings.failover.pauseForMember = .seconds(3)
         self.settings = settings
         founding = FoundingPlan(options)
         let count = Int(draw.within(4...16))
@@ -112,6 +117,7 @@ struct WholeCluster {
             Self.drawRing(&draw, keys: count), SeededGenerator(seed: options.seed, purpose: 60)
         )
         ring.answersSoftly = outages.chance(permille: 600)
+        ring.failsOverFast = options.failsOverFast
         following = FollowPlan(options)
         following.prepare(&ring, movesItems: settings.movesItems)
         pool = PoolLedger(options, keys: count)

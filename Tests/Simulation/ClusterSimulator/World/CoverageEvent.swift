@@ -84,6 +84,8 @@ public enum CoverageEvent: Int, CaseIterable, Sendable {
     case machinesLostInEvents, writesRepeated, deletesRepeated
     /// Clusters that were stopped in order, and started again without one of their nodes.
     case majoritiesStarted
+    // The fast failover
+    case witnessesListed, earlyRemovals, failoversTimed, wrongAccusations, stallsOutlasted
 }
 
 extension CoverageEvent {
@@ -189,6 +191,11 @@ extension CoverageEvent {
         .fencedWrites, .lateWritesRefused, .tokensLostWithOwners, .leasesOutlived,
         .locksRenewedLate, .readsAtLaggingLeaders, .evictedItemsDeleted, .handOffsStalled,
 
+    ]
+
+    /// The events that runs with the fast failover must meet.
+    public static let failover: [CoverageEvent] = [
+        .witnessesListed, .earlyRemovals, .failoversTimed, .wrongAccusations, .stallsOutlasted,
     ]
 
     /// The events that runs with guests must meet.

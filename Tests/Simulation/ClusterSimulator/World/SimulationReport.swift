@@ -20,6 +20,8 @@ public struct SimulationOptions: Sendable {
     public var hasFlash = false
     /// True if every simulated cluster has guests; otherwise the seed decides.
     public var hasGuests = false
+    /// True if every simulated cluster is created with the fast failover.
+    public var failsOverFast = false
     /// True if near nodes that are no members take part during the faults.
     ///
     /// A third of the seeds have them, whichever of two or three cluster sizes a seed gets.

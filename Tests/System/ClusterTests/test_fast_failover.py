@@ -1,0 +1,46 @@
+"""The fast failover on real processes. Benchmarks/Scenarios/failover.py measures its times."""
+
+import pytest
+
+from blackbox.waiting import wait_until
+from test_backups import SESSIONS, fill, missing
+from test_hiccups import paused
+
+FAST = ("--failover", "fast")
+
+
+def await_timing(cluster, timing):
+    def applies():
+        return all(node.verb("failover")["in_force"] == timing for node in cluster.live())
+
+    wait_until(applies, lambda: f"{timing}: {[node.verb('failover') for node in cluster.live()]}", 90)
+
+
+def test_the_setting_is_shown_and_changed(recommended):
+    with recommended() as cluster:
+        node = cluster.nodes[0]
+        assert node.verb("members")["failover"] == {"setting": "patient", "in_force": "patient", "reason": None}
+        assert "now set to fast" in node.run("failover", "fast").stdout
+        await_timing(cluster, "fast")
+        assert node.run("failover").stdout.split() == ["failover", "fast"]
+        cluster.nodes[2].stop()
+        reason = "fast, but patient for now, because fewer than three voters are serving"
+        wait_until(lambda: reason in node.run("members").stdout, "the reason is shown")
+
+
+@pytest.mark.timed
+@pytest.mark.parametrize("blocks_datagrams", [False, True])
+def test_a_silent_owner_is_removed_early_and_no_session_is_lost(recommended, blocks_datagrams):
+    with recommended(3, *FAST, backups=["session:*"], threads=1) as cluster:
+        near, victim = cluster.add_near_node(), cluster.leader()
+        fill(near, SESSIONS)
+        if blocks_datagrams:
+            cluster.network.block_datagrams()
+        await_timing(cluster, "fast")
+        survivor = cluster.nodes[(victim + 1) % 3]
+        with paused(cluster.nodes[victim]):
+            wait_until(lambda: f"n{victim} was removed" in survivor.log(), "the owner is removed")
+            assert f"n{victim} was removed: silent" in survivor.log()
+            assert missing(near, SESSIONS) == []
+        cluster.await_ring(3)
+        assert missing(near, SESSIONS) == []
