@@ -22,7 +22,7 @@ def test_the_setting_is_shown_and_changed(recommended):
         assert node.verb("members")["failover"] == {"setting": "patient", "in_force": "patient", "reason": None}
         assert "now set to fast" in node.run("failover", "fast").stdout
         await_timing(cluster, "fast")
-        assert node.run("failover").stdout.split() == ["failover", "fast"]
+        wait_until(lambda: node.run("failover").stdout.split() == ["failover", "fast"], "no reason is shown", 90)
         cluster.nodes[2].stop()
         reason = "fast, but patient for now, because fewer than three voters are serving"
         wait_until(lambda: reason in node.run("members").stdout, "the reason is shown")

@@ -7,7 +7,10 @@ import TextFiles
 
 @Suite struct ServeSettingsTests {
     /// Further arguments for options that have no meaning alone.
-    private static let company = ["peer-tls-mode": ["--peer-tls-cert=a", "--peer-tls-ca=b"]]
+    private static let company = [
+        "peer-tls-mode": ["--peer-tls-cert=a", "--peer-tls-ca=b"],
+        "failover": ["--bootstrap-expect=1"],
+    ]
 
     @Test func theHelpTellsTrueDefaults() throws {
         var checked = 0
