@@ -47,6 +47,13 @@ def hashed(name: str, password: str, *options: str) -> str:
     return subprocess.check_output(command, env={"KILN_PASSWORD": password}, text=True).strip()
 
 
+def test_the_steps_for_a_new_cluster_key_replace_the_old_one(cluster: Path) -> None:
+    append(cluster / "admin/cluster.key", "5a" * 32)
+    assert re.findall(r"sudo (\S+)/install --replace", apply(cluster)) == list(NODES)
+    later = apply(cluster, "conn-limit = 500")
+    assert installed(later) and "--replace" not in later
+
+
 def test_applying_twice_changes_nothing(cluster: Path) -> None:
     def state() -> dict[Path, int]:
         return {path: path.stat().st_mtime_ns for path in cluster.rglob("*")}

@@ -93,8 +93,8 @@ struct ChangeOptions: ParsableArguments {
         }
         let isEdited = description.lines != original.lines
         let changes = try directory.apply(description, isEdited: isEdited, step: step)
-        return NextSteps(directory: directory, plan: plan).afterApplying(changes)
-            + (newPassword.map(NextSteps.afterNewPassword) ?? [])
+        let steps = NextSteps(directory: directory, plan: plan, replacing: changes.withNewTrust)
+        return steps.afterApplying(changes) + (newPassword.map(NextSteps.afterNewPassword) ?? [])
     }
 
     /// Adds nodes to a directory of 0.4.0, with the edits that its other nodes share.

@@ -8,6 +8,8 @@ struct ClusterDirectory {
     struct Changes {
         /// The effect of each folder on its machines, by the folder's name.
         var needs: [String: FolderUpdate.Need] = [:]
+        /// The folders that have another cluster key or authority.
+        var withNewTrust: Set<String> = []
         /// The folders of the nodes that the description no longer has.
         var removedNodes: [String] = []
         /// The paths that have been moved to ``atticPath``.
@@ -151,6 +153,7 @@ struct ClusterDirectory {
         for var update in updates {
             try write(&update, plan, record, &next, &batch)
             changes.needs[update.folder.name] = update.need
+            if update.changesTrust { changes.withNewTrust.insert(update.folder.name) }
         }
         changes.removedNodes = record.folders.subtracting(next.folders).sorted().filter {
             record.digests["\($0)/kiln.conf"] != nil

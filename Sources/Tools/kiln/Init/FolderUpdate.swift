@@ -21,6 +21,8 @@ struct FolderUpdate {
     let folder: FolderContents.Folder
     private let path: String
     private(set) var need = Need.nothing
+    /// True if the cluster key or the authority has changed, so that `install` needs `--replace`.
+    private(set) var changesTrust = false
     /// The files that are missing or differ.
     private(set) var outdated: [NewFile] = []
     /// A message for each file that was edited by hand, and whose edit would be lost.
@@ -57,6 +59,7 @@ struct FolderUpdate {
         }
         guard WriteRecord.digest(of: file.text) != digest else { return }
         need = max(need, try effect(of: file, replacing: previous))
+        if digest != nil, ["cluster.key", "ca.pem"].contains(file.name) { changesTrust = true }
     }
 
     /// Returns the effect of a changed file; `previous` is nil if its last version is unknown.

@@ -7,6 +7,8 @@ struct NextSteps {
     let plan: ClusterPlan
     /// False if the folders' scripts may be those of 0.4.0, which cannot delete their folder.
     var deletesFolders = true
+    /// The folders whose scripts need `--replace`.
+    var replacing: Set<String> = []
 
     /// Returns the instructions for a new cluster.
     func afterCreating(hasDefaultBackups: Bool) -> [String] {
@@ -157,7 +159,9 @@ struct NextSteps {
     ) -> String {
         let copy =
             "scp -r \(Self.quoted("\(directory.path)/\(folder)")) \(Self.quoted("\(bracketed):"))"
-        let script = ["\(folder)/install"] + (deletesFolders ? ["--delete-folder"] : []) + words
+        var script = ["\(folder)/install"]
+        if replacing.contains(folder) { script.append("--replace") }
+        script += (deletesFolders ? ["--delete-folder"] : []) + words
         return "  \(copy) && ssh -t \(host) sudo \(script.joined(separator: " "))"
     }
 
