@@ -6,6 +6,7 @@
 It needs root, and `valkey-server` and `valkey-cli` on the path or in `VALKEY_DIRECTORY`.
 """
 
+import itertools
 import signal
 import socket
 import statistics
@@ -32,13 +33,25 @@ from common.servers import free_port  # noqa: E402
 from common.targets import at_most, conclude  # noqa: E402
 
 COUNTERS = 12
-INCREMENT_SECONDS, TIMEOUT_SECONDS = 0.01, 4.0
+INCREMENT_SECONDS = 0.01
 #: Longer than the 15 s after which Valkey begins a failover.
 OUTAGE_SECONDS = 22.0
 FAULTS = ("killed", "paused", "cut off")
 WRITE_SECONDS, VALUE = 1.5, b"x" * 100
 
 Address = tuple[str, int]
+
+
+@dataclass
+class Timing:
+    """The settings that decide how soon a lost machine is replaced."""
+
+    kiln_failover: str
+    valkey_timeout_milliseconds: int
+    client_timeout_seconds: float
+
+
+TIMINGS = {"default": Timing("patient", 15_000, 4.0), "short": Timing("fast", 1_000, 1.0)}
 
 
 @dataclass
@@ -49,33 +62,36 @@ class System:
     addresses: list[Address]
     victims: list["subprocess.Popen[bytes]"]
     increment: bytes
+    timing: Timing
 
 
 @contextmanager
-def kiln_system() -> Iterator[System]:
+def kiln_system(timing: Timing) -> Iterator[System]:
     """Runs three nodes that back up every counter."""
     with tempfile.NamedTemporaryFile() as key:
         Path(key.name).write_text("5a" * 32)
-        cluster = NetworkCluster(3, Path(key.name), "--backup", "count:*")
+        cluster = NetworkCluster(3, Path(key.name), "--backup", "count:*", "--failover", timing.kiln_failover)
         with cluster:
             wait_until(lambda: cluster.nodes[0].verb("backup")["is_protected"], "the keys are protected")
+            wait_until(lambda: cluster.nodes[0].verb("failover")["in_force"] == timing.kiln_failover, "the timing")
             addresses = [node.address for node in cluster.nodes]
-            yield System(cluster.network, addresses, [cluster.nodes[0].process], b"ma count:%d N0 J1 v\r\n")
+            yield System(cluster.network, addresses, [cluster.nodes[0].process], b"ma count:%d N0 J1 v\r\n", timing)
 
 
 @contextmanager
-def valkey_system() -> Iterator[System]:
+def valkey_system(timing: Timing) -> Iterator[System]:
     """Runs three primaries with one replica each."""
     with ExitStack() as stack:
         network = Network(3)
         stack.callback(network.close)
         ports = (valkey.PRIMARY_PORT, valkey.REPLICA_PORT)
-        primaries, replicas = ([valkey.start_on(network, number, port) for number in range(3)] for port in ports)
+        options = ("--cluster-node-timeout", str(timing.valkey_timeout_milliseconds))
+        primaries, replicas = ([valkey.start_on(network, n, port, *options) for n in range(3)] for port in ports)
         for server in primaries + replicas:
             stack.callback(server.stop)
         valkey.form_cluster(network, primaries, replicas)
         victims = [primaries[0].process, replicas[0].process]
-        yield System(network, [server.address for server in primaries], victims, b"INCR count:%d\r\n")
+        yield System(network, [server.address for server in primaries], victims, b"INCR count:%d\r\n", timing)
 
 
 def count(system: System, number: int, end: float) -> tuple[int, float]:
@@ -89,7 +105,7 @@ def count(system: System, number: int, end: float) -> tuple[int, float]:
         line = b""
         try:
             with system.network.inside():
-                connection = socket.create_connection(address, TIMEOUT_SECONDS)
+                connection = socket.create_connection(address, system.timing.client_timeout_seconds)
             with connection, connection.makefile("rb") as replies:
                 while time.monotonic() < end:
                     connection.sendall(system.increment % number)
@@ -189,27 +205,30 @@ def main() -> None:
     parser.add_argument("--rounds", type=int, default=5, help="runs in turn for the cost of a write")
     options = parser.parse_args()
     losses, costs, verdicts = [], [], []
-    for fault in FAULTS:
+    for (name, timing), fault in itertools.product(TIMINGS.items(), FAULTS):
         results = []
         for start in (kiln_system, valkey_system):
-            with start() as system:
+            with start(timing) as system:
                 results.append(lose_machine(system, fault))
-            progress(f"{fault}: {results[-1]}")
+            progress(f"{name}, {fault}: {results[-1]}")
         (lost, wait), (peer_lost, peer_wait) = results
-        losses.append([fault, f"{lost:,} / {peer_lost:,}", f"{wait:.1f} / {peer_wait:.1f}"])
-        verdicts.append(at_most(f"{fault}: lost increments", lost, 0))
+        losses.append([name, fault, f"{lost:,} / {peer_lost:,}", f"{wait:.1f} / {peer_wait:.1f}"])
+        verdicts.append(at_most(f"{name}, {fault}: lost increments", lost, 0))
     for threads in (1, 4):
         (cpu, latency), (peer_cpu, peer_latency) = write_costs(threads, options.rounds)
         costs.append([str(threads), f"{cpu:.1f} / {peer_cpu:.1f}", f"{latency:.0f} / {peer_latency:.0f}"])
         verdicts.append(at_most(f"-t {threads}: CPU time per write, Valkey = 1", cpu / peer_cpu, 1))
         verdicts.append(at_most(f"-t {threads}: latency, Valkey = 1", latency / peer_latency, 1))
     version = subprocess.check_output([valkey.program("server"), "--version"], text=True).split("v=")[1].split()[0]
+    default, short = TIMINGS.values()
     blocks = [
-        f"""Each cell is Kiln / Valkey {version}, both with default settings on three machines. Valkey has one replica
-        for each primary. {COUNTERS} clients increment a counter each, every {INCREMENT_SECONDS * 1e3:.0f} ms with a
-        timeout of {TIMEOUT_SECONDS:.0f} s, while one machine is away for {OUTAGE_SECONDS:.0f} s. Clients still reach a
-        machine that is cut off from the others.""",
-        show_table(["the machine is", "acknowledged increments lost", "longest time without an increment, s"], losses),
+        f"""Each cell is Kiln / Valkey {version}, both on three machines. Valkey has one replica for each primary.
+        {COUNTERS} clients increment a counter each, every {INCREMENT_SECONDS * 1e3:.0f} ms, while one machine is away
+        for {OUTAGE_SECONDS:.0f} s. Clients still reach a machine that is cut off from the others.""",
+        f"""With the servers' default timing, clients have a timeout of {default.client_timeout_seconds:.0f} s. The
+        short timing is `--failover fast` and Valkey's `cluster-node-timeout {short.valkey_timeout_milliseconds}`, and
+        clients wait {short.client_timeout_seconds:.0f} s. A client of a paused machine always waits that long.""",
+        show_table(["timing", "the machine is", "acknowledged increments lost", "longest time without one, s"], losses),
         f"""A `set` of {len(VALUE)} bytes at its owner, and Valkey's `SET` with `WAIT 1`. CPU time is that of all
         servers, with 32 clients; latency is for one client. Medians of {options.rounds} runs in turn.""",
         show_table(["threads", "CPU time per write, µs", "latency, µs"], costs),

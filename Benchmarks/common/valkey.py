@@ -48,10 +48,10 @@ class Valkey:
         self.folder.cleanup()
 
 
-def start_on(network: Network, number: int, port: int) -> Valkey:
+def start_on(network: Network, number: int, port: int, *options: str) -> Valkey:
     """Starts a cluster node on one of the network's machines."""
     prefix = ["ip", "netns", "exec", network.names[number]]
-    return Valkey((network.address(number), port), "--cluster-enabled", "yes", prefix=prefix)
+    return Valkey((network.address(number), port), "--cluster-enabled", "yes", *options, prefix=prefix)
 
 
 def form_cluster(network: Network, primaries: Sequence[Valkey], replicas: Sequence[Valkey]) -> None:
