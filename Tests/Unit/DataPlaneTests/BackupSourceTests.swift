@@ -263,6 +263,17 @@ import Testing
         #expect(hear(store(first)) && compose() != nil)
     }
 
+    @Test func aCountSendsMoreAheadOnASlowLink() throws {
+        for key in keys { set(key) }
+        try install(backedUp)
+        while let message = compose() {
+            owner.advance(seconds: 0.02)
+            hear(store(message))
+        }
+        owner.shard.tendBackups(of: 1, at: owner.now.instant)
+        #expect(compose() != nil && compose() != nil && compose() != nil)
+    }
+
     /// The copy skips the arcs whose role is complete, so only a repair sends their items.
     @Test func aNodeThatRestartsDuringACopyIsRepaired() throws {
         for key in keys { set(key) }

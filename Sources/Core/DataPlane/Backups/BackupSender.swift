@@ -17,7 +17,8 @@ struct BackupSender {
     private static let scanWindowBytes = 256 << 10
     /// The unconfirmed items at which a scan waits, and at which a count does, which is not urgent.
     ///
-    /// The backup node handles all that has arrived in one turn, while its clients wait.
+    /// The backup node handles all that has arrived in one turn, while its clients wait. Each
+    /// millisecond of a round trip allows as many again, because those items are still on their way.
     private static let scanWindowItems = (sent: 512, counted: 48)
     /// The unconfirmed bytes at which changes wait too.
     private static let windowBytes = 4 << 20
@@ -30,6 +31,7 @@ struct BackupSender {
     /// An unconfirmed message.
     private struct Sent {
         let number: UInt64
+        let time: Instant
         var bytes = 0
         /// The number of items that the scan has added.
         var scanned = 0
@@ -48,6 +50,8 @@ struct BackupSender {
     private(set) var confirmed, unsent: Int
     private var sent: [Sent] = []
     private var (sentBytes, scannedItems) = (0, 0)
+    /// The shortest time in which a message was confirmed.
+    private var roundTrip: Interval?
     private var attempt: UInt32 = 1
     private var number: UInt64 = 0
     private var pausedUntil = Instant.distantPast
@@ -68,9 +72,10 @@ struct BackupSender {
     /// True if the scan has more to send at once.
     var canScan: Bool {
         guard let start = scan.start else { return false }
-        let window = Self.scanWindowItems
-        return sentBytes < Self.scanWindowBytes
-            && scannedItems < (start.purpose == .count ? window.counted : window.sent)
+        let window =
+            start.purpose == .count ? Self.scanWindowItems.counted : Self.scanWindowItems.sent
+        let milliseconds = Int((roundTrip?.nanoseconds ?? 0) / 1_000_000)
+        return sentBytes < Self.scanWindowBytes && scannedItems < window * (1 + milliseconds)
     }
     /// True if a message is unconfirmed, or the scan has one to send.
     var isBusy: Bool { !sent.isEmpty || scan.start != nil && !awaitsFlash }
@@ -99,6 +104,7 @@ struct BackupSender {
         let first = sent.removeFirst()
         sentBytes -= first.bytes
         scannedItems -= first.scanned
+        roundTrip = min(roundTrip ?? now - first.time, now - first.time)
         assert(first.changes <= unsent, "a change is confirmed before it was sent")
         assert(sentBytes >= 0 && sent.isEmpty == (sentBytes == 0), "the window is miscounted")
         confirmed = first.changes
@@ -141,7 +147,7 @@ struct BackupSender {
         let hasChanges = unsent < changes.end
         // After a restart, the scan waits for the store, or it would miss the items not yet loaded.
         guard hasChanges || mayScan && canScan && !store.isReopening else { return nil }
-        var message = Sent(number: number + 1, scan: hasChanges ? nil : scan.start)
+        var message = Sent(number: number + 1, time: now, scan: hasChanges ? nil : scan.start)
         var header = header
         if message.scan?.purpose == .count { header.kind = .count }
         header.attempt = attempt
