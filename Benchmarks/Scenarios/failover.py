@@ -3,7 +3,8 @@
 
 Each fault gets a fresh cluster of three from `kiln init`, with backups of sessions and a near node. Every other fault
 hits the leader. Clients of the near node count in a session, store a page and delete a key, all of the lost node.
-Then one cluster's nodes stall in turn for 0.4 s, while a client reads the other nodes' keys.
+Then one cluster's nodes stall in turn for 0.4 s, while a client reads the other nodes' keys. Last, a node with many
+items, half of them sessions, pauses for 3 s.
 """
 
 import itertools
@@ -21,13 +22,13 @@ from pathlib import Path
 sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
 sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "Tests/Support"))
 from blackbox.cluster import Node
-from blackbox.pausing import pause
+from blackbox.pausing import pause, resume
 from blackbox.recommended import RecommendedCluster
 from blackbox.waiting import wait_until
 from common.report import cluster_arguments, progress, table
 from common.targets import at_most, conclude, holds
 
-STALL_SECONDS = 0.4
+STALL_SECONDS, PAUSE_SECONDS = 0.4, 3.0
 #: The time for which the clients go on after a fault; the patient failover needs most of it.
 WATCH_SECONDS = {"fast": 1.5, "patient": 4.0}
 
@@ -54,8 +55,8 @@ def cut(cluster: RecommendedCluster, victim: int) -> None:
 FAULTS: dict[str, Callable[[RecommendedCluster, int], None]] = {"kill": kill, "pause": hang, "cut": cut}
 
 
-def start(timing: str) -> RecommendedCluster:
-    cluster = RecommendedCluster(3, "--failover", timing, backups=["session:*"], threads=1)
+def start(timing: str, memory: int = 64) -> RecommendedCluster:
+    cluster = RecommendedCluster(3, "--failover", timing, backups=["session:*"], threads=1, memory=memory)
     try:
         wait_until(lambda: all(node.verb("failover")["in_force"] == timing for node in cluster.nodes), timing)
     except BaseException:
@@ -125,12 +126,36 @@ def stall(timing: str, count: int) -> tuple[int, int]:
         return cluster.nodes[0].log().count("was removed"), misses
 
 
+def wake(timing: str, items: int) -> float:
+    """Returns the seconds from the waking of a node with that many items until a sample of them hits."""
+    with start(timing, memory=64 + items // 2_000) as cluster:
+        near, victim = cluster.add_near_node(), (cluster.leader() + 1) % 3
+        with near.connect(timeout=120) as client:
+            for first in range(0, 3 * items // 2, 5_000):
+                keys = (b"%b:%d" % (kind, n) for n in range(first, first + 5_000) for kind in (b"session", b"page"))
+                client.send(b"".join(b"set %b 0 0 4 noreply\r\ntext\r\n" % key for key in keys))
+                assert client.ask_line(b"mn\r\n") == b"MN"
+            cluster.await_backups()
+            sample = keys_of(cluster, victim, "session:") + keys_of(cluster, victim, "page:")
+            assert all(client.get(key) for key in sample), "the items do not fit"
+            pause(cluster.nodes[victim].process)
+            time.sleep(PAUSE_SECONDS)
+            resume(cluster.nodes[victim].process)
+            woke = time.monotonic()
+            while not all(client.get(key) for key in sample):
+                if time.monotonic() > woke + 60:
+                    return math.inf
+                time.sleep(0.01)
+            return time.monotonic() - woke
+
+
 def main() -> None:
     """Measures, prints the times, and exits with 1 if a target of the fast failover is missed."""
     parser = cluster_arguments(__doc__)
     parser.add_argument("--timing", choices=list(WATCH_SECONDS), default="fast", help="the cluster's failover")
     parser.add_argument("--faults", type=int, default=50, help="faults of each kind")
     parser.add_argument("--stalls", type=int, default=1_000, help="stalls of 0.4 s")
+    parser.add_argument("--items", type=int, nargs="*", default=[1_000_000, 5_000_000], help="of the paused node")
     options = parser.parse_args()
     results: dict[str, dict[str, float]] = {}
     for fault in FAULTS if options.faults else ():
@@ -149,6 +174,9 @@ def main() -> None:
     limits = {"95 %": 0.7, "all": 0.9, "longest command": 0.9} if options.timing == "fast" else {}
     verdicts = [at_most(f"{fault}: {name}", results[fault][name], limits[name]) for fault in results for name in limits]
     verdicts.append(holds(f"{options.stalls:,} stalls: {removals} removals, {misses} misses", removals + misses == 0))
+    for items in options.items:
+        results[f"{items:,} items"] = {"return": (seconds := wake(options.timing, items))}
+        verdicts.append(at_most(f"{items:,} items: seconds until they hit", seconds, 0.5 if limits else math.inf))
     conclude("failover", options, results, verdicts)
 
 

@@ -69,6 +69,8 @@ extension Command {
                 percent: reason.percent)
             writer.part(beginning, field: 9)
         case .switchHandOff(let id): writer.presentFixed64(id, field: 10)
+        // Older releases cannot decode this and stop, because their tables would differ.
+        case .switchQuickly(let id): writer.presentFixed64(id, field: 43)
         case .endHandOff(let id): writer.presentFixed64(id, field: 11)
         case .abortHandOff(let id): writer.presentFixed64(id, field: 12)
         case .beginCold(let id): writer.presentFixed64(id, field: 13)
@@ -134,6 +136,7 @@ extension Command {
             case 40: command = .backupRoles(avoiding: (try reader.part(field) as NodeList).nodes)
             case 41: answer = .failOver(fast: try reader.bool(field))
             case 42: answer = .listWitnesses((try reader.part(field) as NodeList).nodes)
+            case 43: command = .switchQuickly(try reader.fixed64(field))
             case 50: command = .pin(try reader.part(field))
             case 51: command = .unpin(try reader.bytes(field, limit: Pin.keyBytes))
             case 55:

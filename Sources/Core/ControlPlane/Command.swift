@@ -60,6 +60,8 @@ public enum Command: Equatable, Sendable {
     case beginHandOff([Arc], from: NodeID, to: NodeID, HandOffReason = .balance)
     /// Makes the hand-off's target the owner, once it has nearly all the items.
     case switchHandOff(UInt64)
+    /// Makes the target of a quick return the owner, once it has the keys that have changed.
+    case switchQuickly(UInt64)
     /// Completes a hand-off after its target has received the source's final updates.
     case endHandOff(UInt64)
     /// Aborts a hand-off; the source keeps its arcs.

@@ -170,6 +170,7 @@ extension Topology {
         case .beginHandOff(let arcs, let source, let target, _):
             return try beginningHandOff(of: arcs, from: source, to: target)
         case .switchHandOff(let id): return try switchingHandOff(id)
+        case .switchQuickly(let id): return try switchingQuickly(id)
         case .endHandOff(let id): return try endingHandOff(id)
         case .abortHandOff(let id): return try abortingHandOff(id)
         case .beginCold(let id): return try startingEmpty(id)

@@ -85,6 +85,7 @@ extension ShardInstance {
         if isBehind {
             flushes.gaps = news.gaps
             store.flush([], below: bound)
+            backups.sink.hasItemsOfAbsence = false
         }
         // During an incoming hand-off, also keep the flushes that the cluster no longer lists,
         // because incoming items may have to be checked against them.

@@ -385,7 +385,7 @@ extension ShardInstance {
 
     @inline(never)
     private mutating func recordChange(_ key: RawSpan, _ hash: KeyHash) {
-        changes.record(hash)
+        changes.record(key, hash)
         store.noteChange(hash)
         backups.source.recordChange(key, hash, in: epoch)
         for place in handOffs.indices where handOffs[place].moved.contains(key, hash) {

@@ -138,7 +138,8 @@ public struct RoutingTable: Sendable {
     /// This includes the arcs of removed members, because those members may come back with their
     /// items.
     public var lowestVersion: Version {
-        let former = topology.previousOwners.flatMap(\.holdings).map(\.minVersion)
+        let owners = topology.previousOwners + topology.handOffs.compactMap(\.restored)
+        let former = owners.flatMap(\.holdings).map(\.lowestVersion)
         return (topology.records.map(\.lowestVersion) + former).min() ?? Version(value: 0)
     }
 

@@ -42,7 +42,8 @@ extension Topology {
         let broken = handOffs.filter { $0.phase == .switched && !kept.contains($0) }.flatMap(\.arcs)
         // Add boundaries at the ends of the `arrived` and `broken` arcs, so that no resulting arc
         // overlaps them only in part.
-        let ends = (arrived + broken + promotions.flatMap(\.arcs)).flatMap(\.marks).sorted()
+        var ends = (arrived + broken + promotions.flatMap(\.arcs)).flatMap(\.marks)
+        ends = (ends + self.handOffs.flatMap { $0.restored?.marks ?? [] }).sorted()
         let marks = ArcLayout.union(before.marks, after.marks, ends, backedUpArcs.map(\.mark))
         let (past, owners) = (records.indices(covering: marks), owners(of: marks, in: unfinished))
         let (hasArrived, former) = (ArcSet(arrived, on: placement), before.indices(covering: marks))

@@ -3,7 +3,7 @@
 import pytest
 
 from blackbox.waiting import wait_until
-from test_backups import SESSIONS, fill, missing
+from test_backups import SESSIONS, fill, keys_of, missing
 from test_hiccups import paused
 
 FAST = ("--failover", "fast")
@@ -44,3 +44,22 @@ def test_a_silent_owner_is_removed_early_and_no_session_is_lost(recommended, blo
             assert missing(near, SESSIONS) == []
         cluster.await_ring(3)
         assert missing(near, SESSIONS) == []
+
+
+@pytest.mark.timed
+def test_a_paused_owner_returns_with_only_the_changed_keys(recommended):
+    with recommended(3, *FAST, backups=["session:*"], threads=2) as cluster:
+        near, victim = cluster.add_near_node(), cluster.leader()
+        keys = keys_of(cluster, victim, SESSIONS + [b"page:%d" % number for number in range(300)])
+        deleted, survivor = keys[::3], cluster.nodes[(victim + 1) % 3]
+        fill(near, keys)
+        await_timing(cluster, "fast")
+        with paused(cluster.nodes[victim]), near.connect() as client:
+            wait_until(lambda: f"n{victim} was removed" in survivor.log(), "the owner is removed")
+            assert {client.ask_line(b"delete %b\r\n" % key) for key in deleted} == {b"DELETED", b"NOT_FOUND"}
+        wait_until(lambda: "after only the changed keys" in survivor.log(), "the return is quick")
+        wait_until(lambda: missing(near, keys) == deleted, "the other items are back")
+        cluster.await_backups()
+        cluster.power_off(victim)
+        sessions = [key for key in keys if key in SESSIONS]
+        wait_until(lambda: missing(near, sessions) == [key for key in deleted if key in SESSIONS], "the backups hold")

@@ -268,7 +268,10 @@ import Testing
         + [HandOffReason.drain, .load(percent: 296), .exchange, .clients].map {
             .beginHandOff([.positions(after: 1, through: 2)], from: a, to: NodeID(5), $0)
         }
-        + [.switchHandOff(0), .endHandOff(1), .abortHandOff(.max), .beginCold(3)]
+        + [
+            .switchHandOff(0), .switchQuickly(2), .endHandOff(1), .abortHandOff(.max),
+            .beginCold(3),
+        ]
         + [.steer(.pause), .steer(.resume), .steer(.keep(a)), .steer(.unweigh(NodeID(0)))]
         + [.steer(.drain(.init(a, bootID: .max, isStop: true))), .steer(.weigh(.init(a, 0)))]
         + [.pin(Pin(key: [0, 255], copies: 64)), .unpin([0, 255]), .unpin([])]

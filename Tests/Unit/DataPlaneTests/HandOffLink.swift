@@ -30,10 +30,11 @@ final class HandOffLink {
 
     /// Starts the hand-off to a target that previously owned `returning` and adopts the epoch now
     /// or later.
-    func begin(returning: [ReturningArcs] = [], adopts: Bool = true) {
+    func begin(returning: [ReturningArcs] = [], adopts: Bool = true, quickly: Bool = false) {
         if adopts, target.shard.epoch < Self.id { target.shard.adopt(epoch: Self.id) }
         source.shard.beginHandOff(
-            Self.id, Self.arcs, inheritedSince: returning.map(\.epoch).min(), of: 1)
+            Self.id, Self.arcs, inheritedSince: returning.map(\.epoch).min(), mayBeQuick: quickly,
+            of: 1)
         target.shard.beginReceiving(Self.id, Self.arcs)
         warmReturn = WarmReturn(returning, on: .xxh3)
     }
@@ -73,15 +74,19 @@ final class HandOffLink {
             warmReturn.mergeChanges(header, span)
             return header.answer(.notReady)
         }
-        if header.kind == .open {
-            switch warmReturn.open(header) {
+        if header.kind == .open || header.kind == .openWithList {
+            var ready = HandOffHeader.Kind.ready
+            switch warmReturn.open(header, hasAllItems: target.shard.hasItemsOfAbsence) {
+            case .keepAll:
+                target.shard.keepAllItems(header.id)
+                ready = .readyForList
             case .ask: return header.answer(.askChanges)
             case .wait: return header.answer(.notReady)
             case .purge(let kept): target.shard.beginPurge(header.id, keeping: kept)
             }
             guard target.shard.isReadyToReceive(header.id) else { return header.answer(.notReady) }
             target.shard.openStream(header)
-            return header.answer(.ready)
+            return header.answer(ready)
         }
         var reader = HandOffReader(header, written: target.now.instant)
         while true {

@@ -137,6 +137,40 @@ import Testing
         #expect(link.target.shard.keptItems == 0)
     }
 
+    enum Obstacle: CaseIterable { case none, overflow, discarding, removedItems, brokenLink }
+
+    @Test(arguments: Obstacle.allCases)
+    func aQuickReturnSendsOnlyTheListedKeys(despite obstacle: Obstacle) throws {
+        let link = link()
+        let address = NodeAddress(host: "a", port: 1)
+        let member = Member(name: "a", client: address, peer: address)
+        var topology = try Topology(founding: [member])
+        while topology.epoch < HandOffLink.id { topology = try topology.inNextEpoch() }
+        link.source.shard.install(BackupPlan(try RoutingTable(topology, for: member.id), bootID: 1))
+        link.source.shard.changes = ChangeMemory()
+        link.source.shard.changes.listLimit = obstacle == .overflow ? 1 : 2
+        link.source.shard.changes.begin(since: 5, listing: HandOffLink.arcs)
+        _ = link.source.run("set \(Self.keys[0]) 0 0 3\r\nnew\r\n")
+        for _ in 0..<3 { _ = link.source.run("delete \(Self.keys[1])\r\n") }
+        if obstacle == .discarding { link.source.shard.changes.discard(through: 6) }
+        link.target.shard.backups.sink.hasItemsOfAbsence = obstacle != .removedItems
+        link.begin(returning: Self.returning, quickly: true)
+        if obstacle == .brokenLink {
+            link.send()
+            link.receive()
+            link.send()
+            link.cut()
+        }
+        link.settle()
+        let isQuick = obstacle == .none || obstacle == .brokenLink
+        #expect(link.source.shard.hasSentList(HandOffLink.id) == isQuick)
+        link.finish()
+        #expect(values(link).prefix(3) == ["new", nil, obstacle == .discarding ? nil : "old"])
+        // Only a purge gives the items that it keeps new versions.
+        let version = link.target.picture(of: Self.keys[2])?.attributes.version
+        #expect((version?.epoch == 3) == isQuick)
+    }
+
     @Test func changesAreNotedOnlyWhileThatIsOfUse() {
         var memory = ChangeMemory()
         memory.filterBits = 1 << 10

@@ -43,7 +43,12 @@ import Testing
         let witnessed = try Topology(founding: four).failingOver(fast: true)
             .listing(witnesses: four.map(\.id))
         samples.append(try witnessed.losingEarly(four[0]))
-        for topology in samples {
+        var quick = try #require(samples.first { !$0.handOffs.isEmpty })
+        var handOffs = quick.handOffs
+        handOffs[0].restored = samples.last?.previousOwners[0]
+        handOffs[0].restored?.holdings[0].minBackedUpVersion = Version(value: 1)
+        quick = try quick.inNextEpoch(handOffs: handOffs)
+        for topology in samples + [quick] {
             let bytes = try schema.pass(topology.protobuf, as: "Topology")
             #expect(try Topology(protobuf: bytes) == topology)
         }

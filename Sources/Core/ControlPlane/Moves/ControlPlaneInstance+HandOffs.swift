@@ -27,7 +27,7 @@ extension ControlPlaneInstance {
             // The final updates may arrive before the table that makes this node the owner.
             handOffs.delivered = max(handOffs.delivered, report.id)
             continueDelivery(at: now, &effects)
-        case .caughtUp:
+        case .caughtUp, .listSent:
             // Do not report yet if the node that owned the arcs before this one may still serve
             // them, or their backup node, because this hand-off would not stop that node.
             guard handOff.phase == .copying, handOff.id <= servableEpoch,
@@ -53,7 +53,8 @@ extension ControlPlaneInstance {
         else { return }
         let epoch = topology.ownershipEpoch(of: handOff)
         guard epoch <= installedEpoch else { return }
-        if lease.delivered < handOff.id {
+        // After a quick return the arcs wait for the end, which makes their old items valid.
+        if lease.delivered < handOff.id, handOff.restored == nil {
             lease.delivered = handOff.id
             effects.append(.leaseChanged(usableLease))
         }
@@ -82,7 +83,7 @@ extension ControlPlaneInstance {
         let isTarget = handOff.target == sender && handOff.targetBootID == bootID
         let isForSenderToSay =
             switch report.status {
-            case .caughtUp: isSource
+            case .caughtUp, .listSent: isSource
             case .delivered, .undelivered: isTarget
             case .failed: isSource || isTarget
             }
@@ -100,10 +101,11 @@ extension ControlPlaneInstance {
             case (.copying, _)
             where state.operatorOverrides.isDraining(handOff.target, bootID: handOff.targetBootID):
                 return .abortHandOff(handOff.id)
-            case (.copying, .caughtUp)
-            where isAlive(handOff.target) && !isRestarting(handOff.target, at: now)
-                && !isRestarting(handOff.source, at: now) && topology.hasBackedUp(handOff)
-                && now >= handOffs.takeoverEnd:
+            case (.copying, .listSent)
+            where maySwitch(handOff, at: now) && topology.quickReturn(of: handOff) != nil:
+                return .switchQuickly(handOff.id)
+            case (.copying, .caughtUp), (.copying, .listSent):
+                guard maySwitch(handOff, at: now), topology.hasBackedUp(handOff) else { continue }
                 return .switchHandOff(handOff.id)
             case (.copying, .failed):
                 handOffs.noteFailure(
@@ -117,6 +119,11 @@ extension ControlPlaneInstance {
             }
         }
         return nil
+    }
+
+    private func maySwitch(_ handOff: HandOff, at now: Instant) -> Bool {
+        isAlive(handOff.target) && !isRestarting(handOff.target, at: now)
+            && !isRestarting(handOff.source, at: now) && now >= handOffs.takeoverEnd
     }
 
     /// Returns the next hand-off that brings the cluster closer to balance.

@@ -19,19 +19,28 @@ struct BackupSink {
     /// The lists that chose those items; empty if there are none to free.
     private var previousLists: [BackupList] = []
 
-    /// True if the shard has items of earlier backups to free, and may do so now.
-    ///
-    /// A node that was removed waits, because it may get its own items back.
-    var isSweeping: Bool {
-        guard !previousLists.isEmpty, let table = plan?.table, plan?.isListed == true,
-            let own = table.ownIndex
-        else { return false }
+    /// False if the shard may have removed items that a quick return would count on.
+    var hasItemsOfAbsence = true
+
+    /// True if the node is a member, and no item is left that it may get back.
+    private var isSettled: Bool {
+        guard let table = plan?.table, plan?.isListed == true, let own = table.ownIndex else {
+            return false
+        }
         return !table.topology.previousOwners.contains { $0.id == table.topology.members[own].id }
     }
 
+    /// True if the shard has items of earlier backups to free, and may do so now.
+    ///
+    /// A node that was removed waits, because it may get its own items back.
+    var isSweeping: Bool { !previousLists.isEmpty && isSettled }
+
     /// Takes a newer table's plan, and returns true if one of the backups has changed or ended.
     mutating func install(_ newer: BackupPlan) -> Bool {
-        defer { plan = newer }
+        defer {
+            plan = newer
+            if isSettled { hasItemsOfAbsence = true }
+        }
         guard let former = plan, !former.incoming.allSatisfy(newer.incoming.contains) else {
             return false
         }

@@ -66,6 +66,10 @@ public struct BackupSource {
     public var isFull: Bool { changes.count >= UnconfirmedChanges.limit }
     /// True if a backup node may lack a change.
     public var hasUnconfirmedChanges: Bool { changes.count > 0 }
+    /// The number of entries that are unconfirmed.
+    var unconfirmedCount: Int { changes.count }
+    /// The number of the latest change.
+    var latestChange: UInt64 { changes.latest }
     /// The ID of the backup in effect.
     public var id: UInt64? { plan?.outgoing?.id }
     /// The ID of the backup whose items are all sent; nil while the plan in effect has some to
@@ -105,6 +109,9 @@ public struct BackupSource {
     func hasConfirmed(_ arcs: ArcSet) -> Bool {
         !changes.all.contains { arcs.contains($0.key.span.bytes, $0.hash) }
     }
+
+    /// Returns true if the backup nodes have the changes up to a number.
+    func hasConfirmed(through change: UInt64) -> Bool { change <= changes.confirmed }
 
     /// Returns the number that a reply about a key must wait for; nil if its state is confirmed.
     public func awaitedChange(of hash: KeyHash) -> UInt64? {

@@ -27,6 +27,10 @@ public struct HandOffHeader: Equatable, Sendable {
         case changes
         /// An owner asks its backup node which of these keys it lacks.
         case count
+        /// Like ``open``, but the source has a list of the changed keys for a quick return.
+        case openWithList
+        /// Like ``ready``, but the target has kept all its items, and needs only the listed keys.
+        case readyForList
     }
 
     /// The size of a header without the optional ``knownFlush`` field.

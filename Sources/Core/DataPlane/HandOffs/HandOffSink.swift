@@ -21,6 +21,8 @@ struct HandOffSink {
     ///
     /// It is nil until the shard knows which items it may keep.
     var purge: Purge?
+    /// True in a quick return, which needs no purge.
+    var keepsAll = false
     /// The latest attempt number of each incoming stream, or 0 if the stream has not started.
     private var attempts: [UInt32] = []
 
@@ -38,13 +40,13 @@ struct HandOffSink {
     /// Swift 6.3 omit the release.
     func with(minVersion: @escaping @Sendable (RawSpan, KeyHash) -> Version) -> HandOffSink {
         var next = HandOffSink(id, arcs, minVersion: minVersion)
-        next.purge = purge
+        (next.purge, next.keepsAll) = (purge, keepsAll)
         next.attempts = attempts
         return next
     }
 
     /// True once the shard has removed all items of the arcs except those it may keep.
-    var isPurged: Bool { purge?.isDone ?? false }
+    var isPurged: Bool { purge?.isDone ?? keepsAll }
 
     /// Starts or restarts a stream, so that late messages from its earlier attempts are ignored.
     mutating func open(_ header: HandOffHeader) {

@@ -101,7 +101,8 @@ public struct HandOffSource: Sendable {
     /// The epoch in which this node took over arcs from the hand-off's target.
     ///
     /// It stays the same even if the target has owned other arcs since.
-    private let inheritedSince: UInt64?
+    let inheritedSince: UInt64?
+    var quick = QuickSending.impossible
     /// True if the target has asked which keys have changed since `inheritedSince`.
     private var isAsked = false
     /// The newest prefix flush that the target knows of.
@@ -134,6 +135,9 @@ public struct HandOffSource: Sendable {
 
     /// True if only the keys that changed during the hand-off remain to be sent.
     private var isScanned: Bool { cursor == nil && backlog.large.isEmpty }
+
+    /// The number of changed keys that wait to be sent.
+    var waitingKeyCount: Int { backlog.changed.count }
 
     /// True while keys change faster than they are sent.
     public var isFallingBehind: Bool { backlog.isFallingBehind }
@@ -184,7 +188,12 @@ public struct HandOffSource: Sendable {
         guard answer.id == id, answer.attempt == attempt else { return }
         targetFlush = max(targetFlush, answer.knownFlush ?? 0)
         switch answer.kind {
-        case .ready: if phase == .opening { phase = .sending }
+        case .ready, .readyForList:
+            guard phase == .opening else { return }
+            phase = .sending
+            guard case .offered(let keys) = quick else { return }
+            quick = answer.kind == .ready ? .impossible : .queueing(keys)
+            if answer.kind == .readyForList { cursor = nil }
         case .applied:
             while let first = sent.first, first.number <= answer.number {
                 sentBytes -= first.bytes
@@ -193,7 +202,7 @@ public struct HandOffSource: Sendable {
             if phase == .closing && sent.isEmpty { phase = .ended }
         case .refused: phase = .ended
         case .askChanges: isAsked = phase == .opening
-        case .notReady, .open, .elements, .final, .changes, .count: break
+        case .notReady, .open, .openWithList, .elements, .final, .changes, .count: break
         }
     }
 
@@ -267,6 +276,7 @@ public struct HandOffSource: Sendable {
     private mutating func open(_ changes: ChangeMemory, _ writer: inout ByteWriter) {
         let known = inheritedSince.flatMap { changes.keys(since: $0) }
         guard isAsked else {
+            if quick.hasList { return header(.openWithList).encode(into: &writer) }
             var question = header(.open)
             question.knowsChanges = known != nil
             return question.encode(into: &writer)

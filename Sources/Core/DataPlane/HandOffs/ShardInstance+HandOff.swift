@@ -18,16 +18,18 @@ extension ShardInstance {
     ///   - backedUp: The keys that the target gets as a backup node instead.
     ///   - inheritedSince: The epoch since which this node has held the arcs that the target owned
     ///     before, or nil if the target owned none of them.
+    ///   - mayBeQuick: True if the table allows a quick return.
     ///   - streamCount: The number of shards on this node.
     public mutating func beginHandOff(
         _ id: UInt64, _ arcs: ArcSet, without backedUp: BackupList = BackupList(),
-        inheritedSince: UInt64? = nil, of streamCount: Int
+        inheritedSince: UInt64? = nil, mayBeQuick: Bool = false, of streamCount: Int
     ) {
         guard !handOffs.contains(where: { $0.id == id }) else { return }
         handOffs.append(
             HandOffSource(
                 id, MovedKeys(arcs: arcs, backedUp: backedUp), inheritedSince: inheritedSince,
                 stream: index, of: streamCount))
+        if mayBeQuick { handOffs[handOffs.count - 1].quick = .awaitingRole }
         isHandingOff = true
     }
 
@@ -69,7 +71,7 @@ extension ShardInstance {
     public mutating func composeHandOff(
         _ id: UInt64, at now: Instant, into writer: inout ByteWriter
     ) -> HandOffSource.Step {
-        guard let place = place(of: id) else { return .idle }
+        guard let place = place(of: id), continueQuickReturn(at: place) else { return .idle }
         let isBackedUp =
             handOffs[place].isFinishing && backups.source.hasConfirmed(handOffs[place].arcs)
         return handOffs[place].compose(
@@ -86,7 +88,8 @@ extension ShardInstance {
     /// Returns true once so little remains to be sent that ownership of the arcs can be switched.
     public mutating func isCaughtUp(_ id: UInt64) -> Bool {
         // Replies that wait for the arcs' backup must be released while this node owns the arcs.
-        !backups.source.isChanging && place(of: id).map { handOffs[$0].isCaughtUp } ?? false
+        guard !backups.source.isChanging, let place = place(of: id) else { return false }
+        return handOffs[place].isCaughtUp && (!handOffs[place].quick.hasList || hasSentList(id))
     }
 
     /// Returns true while the keys of a hand-off change faster than they are sent.
@@ -184,7 +187,10 @@ extension ShardInstance {
         lastReceived = id
         // Cancel fetches sent while another node owned the arcs, so that no late copy is stored.
         stopServingCopies(in: ended.arcs)
-        if !isDelivered { clean(ended.arcs) }
+        guard !isDelivered else { return }
+        backups.sink.hasItemsOfAbsence = false
+        // The next table may still make the old backed-up items of a quick return valid.
+        if !ended.keepsAll { clean(ended.arcs) }
     }
 
     /// Returns true while a key is being handed off to this node.

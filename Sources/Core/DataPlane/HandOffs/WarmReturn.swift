@@ -45,6 +45,8 @@ public struct WarmReturn: Sendable {
         case wait
         /// Purge this node's items in the arcs, except for those it may keep.
         case purge(keeping: KeptItems?)
+        /// Keep all items, and ask for the listed keys: this is a quick return.
+        case keepAll
     }
 
     private let groups: [Group]
@@ -54,6 +56,8 @@ public struct WarmReturn: Sendable {
     /// True if no items can be kept, for example because a source shard does not know which keys
     /// changed.
     private var keepsNothing: Bool
+    /// The source's shards that have offered a list; nil once the return cannot be quick.
+    private var listingStreams: Set<Int>? = []
 
     /// Creates the state for a hand-off.
     ///
@@ -67,12 +71,20 @@ public struct WarmReturn: Sendable {
     }
 
     /// Handles a source shard's request to start sending.
-    public mutating func open(_ header: HandOffHeader) -> Step {
+    ///
+    /// The return is quick if all shards offer a list, and until then this node `hasAllItems`.
+    public mutating func open(_ header: HandOffHeader, hasAllItems: Bool = false) -> Step {
+        if listingStreams?.count == header.streamCount { return .keepAll }
+        if header.kind != .openWithList || !hasAllItems { listingStreams = nil }
+        listingStreams?.insert(header.stream)
+        if let listingStreams {
+            return listingStreams.count == header.streamCount ? .keepAll : .wait
+        }
         if !keepsNothing, reportedStreams.count == header.streamCount, let changed {
             return .purge(keeping: KeptItems(groups: groups, changed: changed))
         }
         if !keepsNothing, reportedStreams.contains(header.stream) { return .wait }
-        guard !keepsNothing, header.knowsChanges else {
+        guard !keepsNothing, header.knowsChanges || header.kind == .openWithList else {
             keepsNothing = true
             return .purge(keeping: nil)
         }

@@ -38,7 +38,7 @@ extension Topology {
     var backupMarks: [ArcMark] {
         ArcLayout.union(
             layout.marks, backedUpArcs.map(\.mark),
-            handOffs.flatMap(\.arcs).flatMap(\.marks).sorted())
+            handOffs.flatMap(\.marks).sorted())
     }
 
     /// The pieces of the whole key space, in order.

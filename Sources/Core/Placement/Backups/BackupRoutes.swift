@@ -109,11 +109,13 @@ extension RoutingTable {
 
     /// Returns true if a node may keep a copy of a key.
     ///
-    /// The backup node may not, even while the key moves: the copy would pass for a backup.
+    /// The backup node may not, even while the key moves: the copy would pass for a backup. On a
+    /// node that may return quickly, it would replace the node's own item.
     public func allowsCopy(of key: RawSpan, _ hash: KeyHash, on holder: NodeID) -> Bool {
         guard let place = backup(of: key, hash) else { return true }
         let owner = topology.members[Int(route(key, hash).owner)].id
         return place.role(of: holder) == nil && topology.backup(of: owner)?.node != holder
+            && !topology.previousOwners.contains { $0.id == holder && $0.mayReturnQuickly }
     }
 
     /// Returns the lowest version of a key that may be served; older items count as misses.

@@ -31,15 +31,17 @@ extension Topology {
         guard ring != self.ring, mayChangeBackupList else { return nil }
         // A hand-off leaves the backed-up keys to the backups, so it needs one list throughout.
         let handOffs = hasBackupRoles ? [] : handOffs
-        return try Topology(
+        var next = try Topology(
             epoch: epoch + 1, ring: ring, members: members, overrides: overrides,
             records: ArcRecord.compact(records, limit: Self.recordLimit), handOffs: handOffs,
             after: self)
+        for index in previousOwners.indices { next.previousOwners[index].mayReturnQuickly = false }
+        return next
     }
 
     /// False in the moment in which backed-up keys change their owner.
     public var mayChangeBackupList: Bool {
-        !hasBackupRoles || handOffs.allSatisfy { $0.phase == .copying }
+        handOffs.allSatisfy { $0.phase == .copying || !hasBackupRoles && $0.restored == nil }
     }
 
     /// Returns the topology that has backup roles, and takes them from the members in `leaving`.
@@ -229,7 +231,9 @@ extension Topology {
         guard let role = piece.holders.first(where: { $0.node == owner.id }),
             let index = memberIndex(of: owner.id), keepsItems(of: members[index], as: owner)
         else { return ArcRecord(piece.mark, startingAt: epoch + 1) }
-        return piece.record.moved(to: piece.mark).promoted(bound: role.bound, in: epoch + 1)
+        let isTarget = piece.handOff?.target == owner.id
+        let record = isTarget ? piece.restoredRecord : piece.record.moved(to: piece.mark)
+        return record.promoted(bound: role.bound, in: epoch + 1)
     }
 
     /// Returns this topology with the promoted nodes as owners, unless that takes too many

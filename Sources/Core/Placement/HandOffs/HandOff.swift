@@ -32,6 +32,11 @@ public struct HandOff: Hashable, Sendable {
     public var targetBootID: UInt64
     /// The current phase.
     public var phase: Phase
+    /// The target's earlier holdings, once a quick return has switched.
+    public internal(set) var restored: PreviousOwner?
+
+    /// The ends of the arcs, and of those that the end of the hand-off tells apart.
+    var marks: [ArcMark] { arcs.flatMap(\.marks) + (restored?.marks ?? []) }
 
     /// Creates a hand-off that starts in epoch `id`.
     public init(id: UInt64, arcs: [Arc], from source: Member, to target: Member) {
@@ -79,6 +84,7 @@ extension HandOff: ProtobufMessage {
         try fields.varint(6, &targetBootID)
         // An unknown phase is an error, because the phase determines who owns the arcs.
         try fields.code(7, &phase)
+        try fields.part(8, &restored)
         try fields.require(7)
     }
 }

@@ -21,6 +21,9 @@ public struct HandOffReport: Equatable, Sendable {
         case undelivered
         /// Sent by either side when the hand-off cannot continue; the source keeps its arcs.
         case failed
+        /// Sent by the source in place of ``caughtUp`` when the target of a quick return has every
+        /// key that has changed during its absence.
+        case listSent
     }
 
     /// Creates a report on the hand-off `id`.

@@ -11,6 +11,11 @@ public struct PreviousOwner: Hashable, Sendable {
         public var arc: Arc
         /// The lowest item version that was valid in the arc when the member was removed.
         public var minVersion: Version
+        /// The same for backed-up keys, if it was lower and the member may return quickly.
+        var minBackedUpVersion: Version?
+
+        /// The lowest version that was valid for any key of the arc.
+        var lowestVersion: Version { minBackedUpVersion ?? minVersion }
 
         /// Creates an entry for an arc that the member owned.
         public init(_ arc: Arc, minVersion: Version) {
@@ -34,6 +39,11 @@ public struct PreviousOwner: Hashable, Sendable {
     public var bootID: UInt64
     /// The arcs that the member owned, in order.
     public var holdings: [Holding]
+    /// True if the member was removed under the fast failover, and the same keys are backed up.
+    public internal(set) var mayReturnQuickly = false
+
+    /// The ends of the holdings.
+    var marks: [ArcMark] { holdings.flatMap(\.arc.marks) }
 
     /// Creates the record of a previous owner.
     public init(epoch: UInt64, id: NodeID, bootID: UInt64, holdings: [Holding]) {
@@ -41,7 +51,7 @@ public struct PreviousOwner: Hashable, Sendable {
     }
 
     /// The minimum item version that this member's arcs were given when they moved to new owners.
-    fileprivate var bound: Version { Version(epoch: epoch, counter: 0) }
+    var bound: Version { Version(epoch: epoch, counter: 0) }
 
     /// Returns true if the arc of `record` has had no change of owner and no flush since this
     /// member was removed.
@@ -83,10 +93,10 @@ extension Topology {
         if (1...PreviousOwner.holdingLimit).contains(holdings.count) {
             let bootID = members[index].bootID
             let others = next.previousOwners.filter { $0.id != id }.suffix(PreviousOwner.limit - 1)
-            next.previousOwners =
-                others + [
-                    PreviousOwner(epoch: next.epoch, id: id, bootID: bootID, holdings: holdings)
-                ]
+            var former = PreviousOwner(
+                epoch: next.epoch, id: id, bootID: bootID, holdings: holdings)
+            former.mayReturnQuickly = !witnesses.nodes.isEmpty
+            next.previousOwners = others + [former]
         }
         return next
     }
@@ -99,13 +109,15 @@ extension Topology {
         for index in layout.marks.indices where layout.owners[index] == owner {
             let arc = layout.arc(index)
             guard !coming.contains(where: { $0.overlaps(arc) }) else { continue }
-            let minVersion = records[records.index(covering: layout.marks[index])].minVersion
-            if let last = holdings.last, last.minVersion == minVersion,
-                let joined = last.arc.joined(with: arc)
+            let record = records[records.index(covering: layout.marks[index])]
+            var holding = PreviousOwner.Holding(arc, minVersion: record.minVersion)
+            if !witnesses.nodes.isEmpty { holding.minBackedUpVersion = record.minBackedUpVersion }
+            if let last = holdings.last, last.minVersion == holding.minVersion,
+                last.lowestVersion == holding.lowestVersion, let joined = last.arc.joined(with: arc)
             {
                 holdings[holdings.count - 1].arc = joined
             } else {
-                holdings.append(PreviousOwner.Holding(arc, minVersion: minVersion))
+                holdings.append(holding)
             }
         }
         return holdings
@@ -161,7 +173,7 @@ extension Topology {
         else { return [] }
         let marks = ArcLayout.union(
             layout.marks, handOff.arcs.flatMap(\.marks).sorted(),
-            former.holdings.flatMap(\.arc.marks).sorted())
+            former.marks.sorted())
         var returning: [ReturningArcs] = []
         for (index, mark) in marks.enumerated() {
             guard handOff.arcs.contains(where: { $0.contains(mark) }),
@@ -190,6 +202,7 @@ extension PreviousOwner: ProtobufMessage {
         try fields.id(2, &id)
         try fields.varint(3, &bootID)
         try fields.parts(4, &holdings, limit: Self.holdingLimit)
+        try fields.bool(5, &mayReturnQuickly)
     }
 }
 
@@ -199,6 +212,9 @@ extension PreviousOwner.Holding: ProtobufMessage {
     package mutating func visit(_ fields: inout ProtobufFields) throws(ProtobufError) {
         try fields.part(1, &arc)
         try fields.varint(2, &minVersion.value)
+        var backedUp = minBackedUpVersion?.value
+        try fields.varint(3, &backedUp)
+        minBackedUpVersion = backedUp.map(Version.init(value:))
         try fields.require(1)
     }
 }

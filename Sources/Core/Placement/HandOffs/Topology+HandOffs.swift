@@ -38,8 +38,14 @@ extension Topology {
         guard let index = handOffs.firstIndex(where: { $0.id == id }),
             handOffs[index].phase == .copying, hasBackedUp(handOffs[index])
         else { return nil }
+        return try switchingHandOff(at: index, restoring: nil)
+    }
+
+    func switchingHandOff(
+        at index: Int, restoring former: PreviousOwner?
+    ) throws(PlacementError) -> Topology {
         var switched = handOffs
-        switched[index].phase = .switched
+        (switched[index].phase, switched[index].restored) = (.switched, former)
         let arcs = handOffs[index].arcs
         var plan = try OverridePlan(self, cuts: arcs.flatMap(\.marks))
         plan.give(arcs, to: handOffs[index].target)
@@ -51,7 +57,9 @@ extension Topology {
     ///
     /// - Throws: ``PlacementError/epochOutOfRange(epoch:limit:)`` if epochs are exhausted.
     public func endingHandOff(_ id: UInt64) throws(PlacementError) -> Topology? {
-        try dropping(id, in: .switched)
+        let next = try dropping(id, in: .switched)
+        let isQuick = handOffs.contains { $0.id == id && $0.restored != nil }
+        return isQuick ? try next?.restoring(id, of: self) : next
     }
 
     /// Returns the topology with a hand-off aborted, or nil if the hand-off does not exist or its

@@ -75,9 +75,9 @@ public struct HandOffProgress: Sendable {
     }
 
     /// Decides how to answer a source shard that asks to start sending its items.
-    mutating func open(_ header: HandOffHeader) -> WarmReturn.Step {
+    mutating func open(_ header: HandOffHeader, hasAllItems: Bool) -> WarmReturn.Step {
         guard arrival?.id == header.id else { return .wait }
-        return arrival?.warmReturn.open(header) ?? .wait
+        return arrival?.warmReturn.open(header, hasAllItems: hasAllItems) ?? .wait
     }
 
     /// Merges the changed keys that one of the source's shards reported.

@@ -46,7 +46,7 @@ extension LoopHandOffs {
         progress.use { refusal = $0.hear(header, at: now) }
         if let refusal { return refusal }
         switch header.kind {
-        case .open: return open(header, shards, progress, &effects)
+        case .open, .openWithList: return open(header, shards, progress, &effects)
         case .elements:
             guard apply(header, bytes, written: moment, shards, at: now) else { return nil }
             if bytes.byteCount > header.count { effects.append(.reached(.targetApplies)) }
@@ -68,7 +68,7 @@ extension LoopHandOffs {
         case .changes:
             progress.use { $0.mergeChanges(header, bytes) }
             return .notReady
-        case .ready, .notReady, .applied, .refused, .askChanges, .count: return nil
+        case .ready, .readyForList, .notReady, .applied, .refused, .askChanges, .count: return nil
         }
     }
 
@@ -77,17 +77,21 @@ extension LoopHandOffs {
         _ header: HandOffHeader, _ shards: borrowing some ShardSet,
         _ progress: borrowing some SharedHandOffProgress, _ effects: inout [Effect]
     ) -> HandOffHeader.Kind {
-        var step = WarmReturn.Step.wait
-        progress.use { step = $0.open(header) }
+        var (step, ready) = (WarmReturn.Step.wait, HandOffHeader.Kind.ready)
+        let hasAllItems = shards.allSatisfy { $0.hasItemsOfAbsence }
+        progress.use { step = $0.open(header, hasAllItems: hasAllItems) }
         switch step {
         case .ask: return .askChanges
         case .wait: return .notReady
         case .purge(let kept): shards.forEach { $0.beginPurge(header.id, keeping: kept) }
+        case .keepAll:
+            shards.forEach { $0.keepAllItems(header.id) }
+            ready = .readyForList
         }
         guard shards.allSatisfy({ $0.isReadyToReceive(header.id) }) else { return .notReady }
         shards.forEach { $0.openStream(header) }
         effects.append(.reached(.targetReady))
-        return .ready
+        return ready
     }
 
     /// Applies all elements of a message, and returns false if one is malformed.

@@ -108,7 +108,8 @@ public struct LoopHandOffs {
     ) {
         // Start recording changed keys in every shard, because this loop can write to any shard.
         if own.inheritedSince != changesNotedSince {
-            shards.forEach { $0.changes.begin(since: own.inheritedSince) }
+            let listed = own.listedArcs
+            shards.forEach { $0.changes.begin(since: own.inheritedSince, listing: listed) }
         }
         changesNotedSince = own.inheritedSince
         sources = own.sources
@@ -158,7 +159,7 @@ public struct LoopHandOffs {
             for item in own.outgoing {
                 shard.beginHandOff(
                     item.handOff.id, item.arcs, without: backedUp,
-                    inheritedSince: item.inheritedSince, of: count)
+                    inheritedSince: item.inheritedSince, mayBeQuick: item.mayBeQuick, of: count)
             }
             if let item = own.incoming, item.handOff.phase == .copying {
                 shard.beginReceiving(item.handOff.id, item.arcs) {
@@ -296,7 +297,10 @@ public struct LoopHandOffs {
             .handOff, payloadCount: 0, identifier: id, epoch: epoch, deadline: way.clock)
         let isReady = compose(
             place, frame, &output, sent, shards, at: now, clock, &effects)
-        review(place, isReachable: true, isReady: isReady, progress, at: now, &effects)
+        // A return is quick for all shards or for none.
+        let isQuick = shards.use(loop) { $0.hasSentList(id) }
+        let status: HandOffReport.Status? = !isReady ? nil : isQuick ? .listSent : .caughtUp
+        review(place, isReachable: true, status, progress, at: now, &effects)
     }
 
     /// Records that the target of a hand-off is currently unreachable.
@@ -304,7 +308,7 @@ public struct LoopHandOffs {
         _ place: Int, _ progress: borrowing some SharedHandOffProgress, at now: Instant,
         effects: inout [Effect]
     ) {
-        review(place, isReachable: false, isReady: false, progress, at: now, &effects)
+        review(place, isReachable: false, nil, progress, at: now, &effects)
     }
 
     /// Builds hand-off messages until the time slice ends or nothing is left to send.
@@ -369,7 +373,7 @@ public struct LoopHandOffs {
     ///
     /// A stalled hand-off must be cancelled, because it blocks other hand-offs involving its nodes.
     private mutating func review(
-        _ place: Int, isReachable: Bool, isReady: Bool,
+        _ place: Int, isReachable: Bool, _ status: HandOffReport.Status?,
         _ progress: borrowing some SharedHandOffProgress, at now: Instant,
         _ effects: inout [Effect]
     ) {
@@ -380,12 +384,13 @@ public struct LoopHandOffs {
         }
         guard !departures[place].isFinishing else { return }
         var areAllReady = false
+        let isReady = status != nil
         progress.use {
             areAllReady = $0.recordReadiness(id, loop: loop, isReady: isReady, of: loops, at: now)
         }
-        guard areAllReady else { return }
+        guard areAllReady, let status else { return }
         effects.append(.reached(.sourceCaughtUp))
-        effects.append(.report(HandOffReport(id: id, news: .caughtUp)))
+        effects.append(.report(HandOffReport(id: id, news: status)))
     }
 
     /// Handles a reply from a target, and returns false if it is malformed.

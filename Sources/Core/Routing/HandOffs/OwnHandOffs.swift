@@ -10,6 +10,8 @@ public struct OwnHandOffs: Sendable {
         /// The epoch in which this node took over arcs from the target, or nil if the target never
         /// owned any of these arcs.
         let inheritedSince: UInt64?
+        /// True if the table allows a quick return.
+        let mayBeQuick: Bool
     }
 
     /// A hand-off to this node.
@@ -60,7 +62,8 @@ public struct OwnHandOffs: Sendable {
                 outgoing.append(
                     Outgoing(
                         handOff: handOff, arcs: arcs,
-                        inheritedSince: returning.map(\.epoch).min()))
+                        inheritedSince: returning.map(\.epoch).min(),
+                        mayBeQuick: topology.quickReturn(of: handOff) != nil))
             } else {
                 let hasSource = topology.members.contains {
                     $0.id == handOff.source && $0.bootID == handOff.sourceBootID
@@ -69,6 +72,13 @@ public struct OwnHandOffs: Sendable {
                     handOff: handOff, arcs: arcs, returning: returning, hasSource: hasSource)
             }
         }
+    }
+
+    /// The arcs whose changed keys are listed for a quick return.
+    var listedArcs: ArcSet? {
+        let former = table.topology.previousOwners.first { $0.epoch == inheritedSince }
+        guard let former, former.mayReturnQuickly else { return nil }
+        return ArcSet(former.holdings.map(\.arc), on: table.placement)
     }
 
     /// True if the node is not involved in any hand-off.

@@ -178,6 +178,7 @@ extension ControlThread {
                 + " from \(name(of: source)) to \(name(of: target))"
                 + (move(command, epoch: 0, unixSeconds: 0).map { " (\($0.because))" } ?? "")
         case .switchHandOff(let id): "the keys of \(handOff(id)) have switched owners"
+        case .switchQuickly(let id): "\(handOff(id)) has switched, after only the changed keys"
         case .endHandOff(let id): "\(handOff(id)) is complete"
         case .abortHandOff(let id): "\(handOff(id)) was aborted"
         case .beginCold(let id): "\(handOff(id)) lost its final updates: its keys will miss"

@@ -188,7 +188,7 @@ extension ControlThread {
             let cost = RebalancingCost.cost(
                 of: share, from: source, holdings(topology, instance.state.operatorOverrides), pace)
             pace.begin(epoch, bytes: Double(cost.bytes), at: now)
-        case .switchHandOff(let id): pace.change(id, at: now)
+        case .switchHandOff(let id), .switchQuickly(let id): pace.change(id, at: now)
         case .endHandOff(let id): pace.end(id, isComplete: true, at: now)
         case .abortHandOff(let id), .beginCold(let id): pace.end(id, isComplete: false, at: now)
         default: break

@@ -26,7 +26,7 @@ extension HandOffMoment {
     static func reach(_ command: Command) {
         switch command {
         case .beginHandOff: leaderBegins.reach()
-        case .switchHandOff: leaderSwitches.reach()
+        case .switchHandOff, .switchQuickly: leaderSwitches.reach()
         case .endHandOff: leaderEnds.reach()
         case .follow: leaderPlansCrossing.reach()
         case .beginCrossing: leaderBeginsCrossing.reach()

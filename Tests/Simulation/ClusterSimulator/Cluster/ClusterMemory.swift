@@ -76,6 +76,8 @@ struct ClusterArrival {
     var isOver = false
     /// True from when the target gives up until it installs a table without the hand-off.
     var isAbandoned = false
+    /// True once the target has agreed to a quick return.
+    var keepsAll = false
     /// The oldest epoch in which the target minted versions for items sent under a newer table.
     var laggingEpoch = UInt64.max
     /// The outdated items that the target had when the hand-off began, by key.

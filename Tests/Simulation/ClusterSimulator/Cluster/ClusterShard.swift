@@ -61,7 +61,8 @@ final class ClusterShard {
         shard = ShardInstance(resuming: store, index: index)
         shard.checksFences = checksFences
         shard.changes.filterBits = 1 << 12
-        // With so few keys, only a low limit is ever reached.
+        // With so few keys, only low limits are ever reached.
+        shard.changes.listLimit = 3
         shard.fills.shieldLimit = 1
     }
 

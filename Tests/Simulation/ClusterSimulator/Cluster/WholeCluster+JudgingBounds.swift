@@ -8,8 +8,8 @@ extension WholeCluster {
     /// Compares a table that is seen for the first time with the one before it.
     ///
     /// Earlier versions of a key may stay valid only if its new owner has the latest one, and
-    /// no version may become valid again.
-    func judgeBounds(of topology: Topology, on node: ClusterNode) throws(Finding) {
+    /// only a quick return may make a version valid again.
+    mutating func judgeBounds(of topology: Topology, on node: ClusterNode) throws(Finding) {
         guard topologies[topology.epoch] == nil, let previous = topologies[topology.epoch - 1]
         else { return }
         let (before, after): (RoutingTable, RoutingTable)
@@ -24,10 +24,13 @@ extension WholeCluster {
             let owner = topology.members[Int(route.owner)]
             let loser = previous.members[Int(before.route(bytes.span.bytes, hashes[key]).owner)]
             let lowest = after.minVersion(of: bytes.span.bytes, hashes[key])
-            guard lowest >= before.minVersion(of: bytes.span.bytes, hashes[key]) else {
-                throw Finding(
-                    "an invalid item stays invalid",
-                    "table \(topology.epoch) lowers the minimum version of key-\(key)")
+            if lowest < before.minVersion(of: bytes.span.bytes, hashes[key]) {
+                guard isReturningQuickly(key, in: previous) else {
+                    throw Finding(
+                        "an invalid item stays invalid",
+                        "table \(topology.epoch) lowers the minimum version of key-\(key)")
+                }
+                try judgeRestoring(key, by: after)
             }
             guard owner.id != loser.id || owner.bootID != loser.bootID,
                 lowest < Version(epoch: topology.epoch, counter: 0)

@@ -88,6 +88,8 @@ extension WholeCluster {
         before arrival: ClusterArrival, _ process: ClusterProcess, _ loop: ClusterLoop
     ) throws(Finding) {
         let arcs = arcSet(of: arrival.handOff)
+        // A quick return has no purge; `judgeRestoring` checks the items that count again.
+        guard !arrival.keepsAll else { return }
         // A purge spares backups.
         for (key, bytes) in keys.enumerated() where !ledger.wasBackedUp[key] {
             guard let item = arrival.outdated[key], arcs.contains(bytes.span.bytes, hashes[key]),
@@ -134,7 +136,9 @@ extension WholeCluster {
     func judgeTaking(of frame: ClusterFrame, _ answer: HandOffHeader?, _ loop: ClusterLoop)
         throws(Finding)
     {
-        guard answer?.kind == .applied || answer?.kind == .ready, let id = frame.handOffHeader?.id,
+        if answer?.kind == .readyForList { process(loop.address)?.arrival?.keepsAll = true }
+        guard [.applied, .ready, .readyForList].contains(answer?.kind),
+            let id = frame.handOffHeader?.id,
             let present = process(loop.address)?.arrival?.handOff.id, id < present
         else { return }
         throw Finding(
@@ -249,7 +253,7 @@ extension WholeCluster {
     }
 
     /// Returns the value that a process has stored under a key, ignoring its table.
-    private func stored(
+    func stored(
         _ key: Int, in process: ClusterProcess, at now: Instant
     ) -> StoredValue? {
         process.shards[key % Self.shardsPerNode].peek(

@@ -207,6 +207,7 @@ extension WholeCluster {
         case .tableChanged(_, .newEpoch): world.coverage.add(.renewals)
         case .tableChanged(_, .beginHandOff): world.coverage.add(.handOffsBegun)
         case .tableChanged(_, .switchHandOff): world.coverage.add(.handOffsSwitched)
+        case .tableChanged(_, .switchQuickly): world.coverage.add(.quickReturns)
         case .tableChanged(_, .endHandOff): world.coverage.add(.handOffsEnded)
         case .tableChanged(_, .abortHandOff): world.coverage.add(.handOffsAborted)
         case .tableChanged(_, .beginCold): world.coverage.add(.coldBeginnings)

@@ -86,6 +86,7 @@ public enum CoverageEvent: Int, CaseIterable, Sendable {
     case majoritiesStarted
     // The fast failover
     case witnessesListed, earlyRemovals, failoversTimed, wrongAccusations, stallsOutlasted
+    case quickReturns, itemsRestored
 }
 
 extension CoverageEvent {
@@ -196,6 +197,7 @@ extension CoverageEvent {
     /// The events that runs with the fast failover must meet.
     public static let failover: [CoverageEvent] = [
         .witnessesListed, .earlyRemovals, .failoversTimed, .wrongAccusations, .stallsOutlasted,
+        .quickReturns, .itemsRestored,
     ]
 
     /// The events that runs with guests must meet.

@@ -229,6 +229,9 @@ extension WholeCluster {
             if let switched, switched.source == role.node || !after.topology.hasBackupRoles {
                 continue
             }
+            // The target of a quick return counts its old items, which `judgeRestoring` checks.
+            let owner = after.topology.members[Int(after.route(bytes.span.bytes, hash).owner)]
+            if role.node == owner.id, isReturningQuickly(key, in: after.topology) { continue }
             throw Finding(
                 "a backup that has missed changes does not count",
                 "table \(epoch) backs up key-\(key) again, from epoch \(role.bound.epoch)")
@@ -282,7 +285,7 @@ extension WholeCluster {
                 && before.topology.handOffs.contains { $0.id == handOff.id && $0.phase == .copying }
                 && ArcSet(handOff.arcs, on: after.placement).contains(bytes.span.bytes, hash)
         }
-        let isEarly = switching.map { !whole.contains($0.target) } ?? false
+        let isEarly = switching.map { $0.restored == nil && !whole.contains($0.target) } ?? false
         let isDropped =
             before.placement != after.placement && !whole.isEmpty
             && after.backup(of: bytes.span.bytes, hash)?.roles.contains(where: \.isWhole) != true

@@ -35,6 +35,7 @@ extension WholeCluster {
             guard let victim = try awaitFastFailover() else { return }
             try accuseWrongly(victim)
         }
+        if let victim = try awaitFastFailover() { try returnQuickly(victim) }
         if let victim = try awaitFastFailover() { try stallBriefly(victim) }
         if let victim = try awaitFastFailover() { try timeFailover(of: victim) }
         try awaitStableTable()
