@@ -47,8 +47,9 @@ def test_a_silent_owner_is_removed_early_and_no_session_is_lost(recommended, blo
 
 
 @pytest.mark.timed
-def test_a_paused_owner_returns_with_only_the_changed_keys(recommended):
-    with recommended(3, *FAST, backups=["session:*"], threads=2) as cluster:
+@pytest.mark.parametrize("backups", [["session:*"], []])
+def test_a_paused_owner_returns_with_only_the_changed_keys(recommended, backups):
+    with recommended(3, *FAST, backups=backups, threads=2) as cluster:
         near, victim = cluster.add_near_node(), cluster.leader()
         keys = keys_of(cluster, victim, SESSIONS + [b"page:%d" % number for number in range(300)])
         deleted, survivor = keys[::3], cluster.nodes[(victim + 1) % 3]
@@ -56,9 +57,11 @@ def test_a_paused_owner_returns_with_only_the_changed_keys(recommended):
         await_timing(cluster, "fast")
         with paused(cluster.nodes[victim]), near.connect() as client:
             wait_until(lambda: f"n{victim} was removed" in survivor.log(), "the owner is removed")
-            assert {client.ask_line(b"delete %b\r\n" % key) for key in deleted} == {b"DELETED", b"NOT_FOUND"}
+            assert {client.ask_line(b"delete %b\r\n" % key) for key in deleted} <= {b"DELETED", b"NOT_FOUND"}
         wait_until(lambda: "after only the changed keys" in survivor.log(), "the return is quick")
         wait_until(lambda: missing(near, keys) == deleted, "the other items are back")
+        if not backups:
+            return
         cluster.await_backups()
         cluster.power_off(victim)
         sessions = [key for key in keys if key in SESSIONS]

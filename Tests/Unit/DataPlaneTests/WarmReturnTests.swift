@@ -140,13 +140,8 @@ import Testing
     enum Obstacle: CaseIterable { case none, overflow, discarding, removedItems, brokenLink }
 
     @Test(arguments: Obstacle.allCases)
-    func aQuickReturnSendsOnlyTheListedKeys(despite obstacle: Obstacle) throws {
+    func aQuickReturnSendsOnlyTheListedKeys(despite obstacle: Obstacle) {
         let link = link()
-        let address = NodeAddress(host: "a", port: 1)
-        let member = Member(name: "a", client: address, peer: address)
-        var topology = try Topology(founding: [member])
-        while topology.epoch < HandOffLink.id { topology = try topology.inNextEpoch() }
-        link.source.shard.install(BackupPlan(try RoutingTable(topology, for: member.id), bootID: 1))
         link.source.shard.changes = ChangeMemory()
         link.source.shard.changes.listLimit = obstacle == .overflow ? 1 : 2
         link.source.shard.changes.begin(since: 5, listing: HandOffLink.arcs)

@@ -44,8 +44,8 @@ extension ShardInstance {
         switch handOffs[place].quick {
         case .impossible, .offered, .queued: break
         case .awaitingRole:
-            guard backups.sink.plan?.table.epoch ?? 0 >= handOffs[place].id,
-                !backups.source.isChanging
+            let hasPlan = backups.sink.plan?.table.epoch ?? 0 >= handOffs[place].id
+            guard handOffs[place].moved.backedUp.isEmpty || hasPlan && !backups.source.isChanging
             else { return false }
             let keys = handOffs[place].inheritedSince.flatMap { changes.takeList(since: $0) }
             handOffs[place].quick = keys.map { .offered($0) } ?? .impossible

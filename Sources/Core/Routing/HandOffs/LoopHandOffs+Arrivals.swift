@@ -78,7 +78,13 @@ extension LoopHandOffs {
         _ progress: borrowing some SharedHandOffProgress, _ effects: inout [Effect]
     ) -> HandOffHeader.Kind {
         var (step, ready) = (WarmReturn.Step.wait, HandOffHeader.Kind.ready)
-        let hasAllItems = shards.allSatisfy { $0.hasItemsOfAbsence }
+        // A shard that has the hand-off's epoch has also learned the flushes that it had missed.
+        if header.kind == .openWithList {
+            guard shards.allSatisfy({ $0.epoch >= header.id }) else { return .notReady }
+        }
+        // Without backups, a missing item is only a miss.
+        var hasAllItems = shards.allSatisfy { $0.hasItemsOfAbsence }
+        if incoming?.hasBackups == false { hasAllItems = true }
         progress.use { step = $0.open(header, hasAllItems: hasAllItems) }
         switch step {
         case .ask: return .askChanges

@@ -22,6 +22,8 @@ public struct OwnHandOffs: Sendable {
         let returning: [ReturningArcs]
         /// True if the source is still a member and has not restarted since the hand-off began.
         let hasSource: Bool
+        /// True if some keys are backed up.
+        let hasBackups: Bool
     }
 
     private(set) var outgoing: [Outgoing] = []
@@ -69,7 +71,8 @@ public struct OwnHandOffs: Sendable {
                     $0.id == handOff.source && $0.bootID == handOff.sourceBootID
                 }
                 incoming = Incoming(
-                    handOff: handOff, arcs: arcs, returning: returning, hasSource: hasSource)
+                    handOff: handOff, arcs: arcs, returning: returning, hasSource: hasSource,
+                    hasBackups: topology.hasBackupRoles)
             }
         }
     }
