@@ -18,7 +18,7 @@ struct BackupSender {
     /// The unconfirmed items at which a scan waits, and at which a count does, which is not urgent.
     ///
     /// The backup node handles all that has arrived in one turn, while its clients wait. Each
-    /// millisecond of a round trip allows as many again, because those items are still on their way.
+    /// millisecond of a round trip allows as many again, because those are still on their way.
     private static let scanWindowItems = (sent: 512, counted: 48)
     /// The unconfirmed bytes at which changes wait too.
     private static let windowBytes = 4 << 20

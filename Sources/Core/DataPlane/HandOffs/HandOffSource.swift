@@ -14,6 +14,10 @@ struct MovedKeys: Sendable {
     let arcs: ArcSet
     /// The keys that the target gets as a backup node instead.
     let backedUp: BackupList
+    /// The epoch in which this node took over arcs from the hand-off's target.
+    ///
+    /// It stays the same even if the target has owned other arcs since.
+    let inheritedSince: UInt64?
 
     func contains(_ key: RawSpan, _ hash: KeyHash) -> Bool {
         arcs.contains(key, hash) && (backedUp.isEmpty || !backedUp.contains(key))
@@ -98,12 +102,9 @@ public struct HandOffSource: Sendable {
     private var fences: [(hash: UInt64, token: UInt64)]?
     private var fenceFloor: UInt64 = 0
     private var sentFences = 0
-    /// The epoch in which this node took over arcs from the hand-off's target.
-    ///
-    /// It stays the same even if the target has owned other arcs since.
-    let inheritedSince: UInt64?
+    /// The progress of a quick return.
     var quick = QuickSending.impossible
-    /// True if the target has asked which keys have changed since `inheritedSince`.
+    /// True if the target has asked which keys have changed since it lost the arcs.
     private var isAsked = false
     /// The newest prefix flush that the target knows of.
     private var targetFlush: UInt64 = 0
@@ -115,11 +116,8 @@ public struct HandOffSource: Sendable {
     /// The number of items sent, including resends.
     public private(set) var itemCount: UInt64 = 0
 
-    init(
-        _ id: UInt64, _ moved: MovedKeys, inheritedSince: UInt64?, stream: Int, of streamCount: Int
-    ) {
+    init(_ id: UInt64, _ moved: MovedKeys, stream: Int, of streamCount: Int) {
         self.id = id
-        self.inheritedSince = inheritedSince
         self.moved = moved
         self.stream = stream
         self.streamCount = streamCount
@@ -274,7 +272,7 @@ public struct HandOffSource: Sendable {
 
     /// Asks whether the target is ready, or sends the changed keys if the target asked for them.
     private mutating func open(_ changes: ChangeMemory, _ writer: inout ByteWriter) {
-        let known = inheritedSince.flatMap { changes.keys(since: $0) }
+        let known = moved.inheritedSince.flatMap { changes.keys(since: $0) }
         guard isAsked else {
             if quick.hasList { return header(.openWithList).encode(into: &writer) }
             var question = header(.open)

@@ -25,10 +25,8 @@ extension ShardInstance {
         inheritedSince: UInt64? = nil, mayBeQuick: Bool = false, of streamCount: Int
     ) {
         guard !handOffs.contains(where: { $0.id == id }) else { return }
-        handOffs.append(
-            HandOffSource(
-                id, MovedKeys(arcs: arcs, backedUp: backedUp), inheritedSince: inheritedSince,
-                stream: index, of: streamCount))
+        let moved = MovedKeys(arcs: arcs, backedUp: backedUp, inheritedSince: inheritedSince)
+        handOffs.append(HandOffSource(id, moved, stream: index, of: streamCount))
         if mayBeQuick { handOffs[handOffs.count - 1].quick = .awaitingRole }
         isHandingOff = true
     }

@@ -47,7 +47,7 @@ extension ShardInstance {
             let hasPlan = backups.sink.plan?.table.epoch ?? 0 >= handOffs[place].id
             guard handOffs[place].moved.backedUp.isEmpty || hasPlan && !backups.source.isChanging
             else { return false }
-            let keys = handOffs[place].inheritedSince.flatMap { changes.takeList(since: $0) }
+            let keys = handOffs[place].moved.inheritedSince.flatMap { changes.takeList(since: $0) }
             handOffs[place].quick = keys.map { .offered($0) } ?? .impossible
         case .queueing(var keys):
             handOffs[place].quick = .impossible

@@ -111,8 +111,8 @@ struct BackupReview {
             arc.roles[index].refresh()
             arc.roles[index].since = table.epoch
         }
-        // After a quick return, the owner may have changes that it never sent, and the lower minimum
-        // version holds only for its own items.
+        // After a quick return, the owner may have changes that it never sent, and the lower
+        // minimum version holds only for its own items.
         for index in arc.roles.indices where old.handOff?.restored != nil {
             let lowest = old.record.lowestVersion.epoch
             arc.roles[index].boundEpoch = max(arc.roles[index].boundEpoch, lowest)
