@@ -297,10 +297,13 @@ public struct LoopHandOffs {
             .handOff, payloadCount: 0, identifier: id, epoch: epoch, deadline: way.clock)
         let isReady = compose(
             place, frame, &output, sent, shards, at: now, clock, &effects)
+        guard review(place, isReachable: true, isReady: isReady, progress, at: now, &effects) else {
+            return
+        }
         // A return is quick for all shards or for none.
-        let isQuick = shards.use(loop) { $0.hasSentList(id) }
-        let status: HandOffReport.Status? = !isReady ? nil : isQuick ? .listSent : .caughtUp
-        review(place, isReachable: true, status, progress, at: now, &effects)
+        let isQuick = shards.use(0) { $0.hasSentList(id) }
+        effects.append(.reached(.sourceCaughtUp))
+        effects.append(.report(HandOffReport(id: id, news: isQuick ? .listSent : .caughtUp)))
     }
 
     /// Records that the target of a hand-off is currently unreachable.
@@ -308,7 +311,7 @@ public struct LoopHandOffs {
         _ place: Int, _ progress: borrowing some SharedHandOffProgress, at now: Instant,
         effects: inout [Effect]
     ) {
-        review(place, isReachable: false, nil, progress, at: now, &effects)
+        _ = review(place, isReachable: false, isReady: false, progress, at: now, &effects)
     }
 
     /// Builds hand-off messages until the time slice ends or nothing is left to send.
@@ -369,28 +372,25 @@ public struct LoopHandOffs {
         return isReady
     }
 
-    /// Tells the control plane if a hand-off has stalled, or if all event loops have caught up.
+    /// Tells the control plane if a hand-off has stalled; true if it is due to hear of catching up.
     ///
     /// A stalled hand-off must be cancelled, because it blocks other hand-offs involving its nodes.
     private mutating func review(
-        _ place: Int, isReachable: Bool, _ status: HandOffReport.Status?,
+        _ place: Int, isReachable: Bool, isReady: Bool,
         _ progress: borrowing some SharedHandOffProgress, at now: Instant,
         _ effects: inout [Effect]
-    ) {
+    ) -> Bool {
         let id = departures[place].id
         if departures[place].isStuck(isReachable: isReachable, at: now) {
             effects.append(.stuck(id))
             effects.append(.report(HandOffReport(id: id, news: .failed)))
         }
-        guard !departures[place].isFinishing else { return }
+        guard !departures[place].isFinishing else { return false }
         var areAllReady = false
-        let isReady = status != nil
         progress.use {
             areAllReady = $0.recordReadiness(id, loop: loop, isReady: isReady, of: loops, at: now)
         }
-        guard areAllReady, let status else { return }
-        effects.append(.reached(.sourceCaughtUp))
-        effects.append(.report(HandOffReport(id: id, news: status)))
+        return areAllReady
     }
 
     /// Handles a reply from a target, and returns false if it is malformed.
