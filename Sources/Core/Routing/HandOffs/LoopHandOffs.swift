@@ -372,7 +372,7 @@ public struct LoopHandOffs {
         return isReady
     }
 
-    /// Tells the control plane if a hand-off has stalled; true if it is due to hear of catching up.
+    /// Reports a stalled hand-off, and returns true if it is time to report that it has caught up.
     ///
     /// A stalled hand-off must be cancelled, because it blocks other hand-offs involving its nodes.
     private mutating func review(

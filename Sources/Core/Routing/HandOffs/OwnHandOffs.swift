@@ -14,8 +14,8 @@ public struct OwnHandOffs: Sendable {
         let mayBeQuick: Bool
     }
 
-    /// A hand-off to this node.
-    struct Incoming: Sendable {
+    /// A hand-off to this node, in a class so that a turn need not copy it to see if there is one.
+    final class Incoming: Sendable {
         let handOff: HandOff
         let arcs: ArcSet
         /// The arcs that this node owned before.
@@ -24,6 +24,14 @@ public struct OwnHandOffs: Sendable {
         let hasSource: Bool
         /// True if some keys are backed up.
         let hasBackups: Bool
+
+        init(
+            handOff: HandOff, arcs: ArcSet, returning: [ReturningArcs], hasSource: Bool,
+            hasBackups: Bool
+        ) {
+            (self.handOff, self.arcs, self.returning) = (handOff, arcs, returning)
+            (self.hasSource, self.hasBackups) = (hasSource, hasBackups)
+        }
     }
 
     private(set) var outgoing: [Outgoing] = []
