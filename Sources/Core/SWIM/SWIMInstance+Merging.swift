@@ -102,7 +102,13 @@ extension SWIMInstance {
         }
         // Penalize this member's health only if the accusation is about the current process.
         if update.bootID == myself.bootID, update.status != .alive { health.record(.refuted) }
-        raiseIncarnation(above: update.incarnation, &effects)
+        refute(update.incarnation, at: now, &effects)
+    }
+
+    /// Answers an accusation without waiting for the next gossip round, since its keys wait for it.
+    mutating func refute(_ incarnation: UInt64, at now: Instant, _ effects: inout [Effect]) {
+        raiseIncarnation(above: incarnation, &effects)
+        gossipAt = min(gossipAt, now)
     }
 
     /// Gossips again that this member is alive, in response to an accusation it has already

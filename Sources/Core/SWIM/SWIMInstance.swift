@@ -241,7 +241,7 @@ public struct SWIMInstance: Sendable {
         case .linkClosed(let member): linkClosed(member, at: now, &effects)
         case .metadataChanged(let metadata): change(metadata, &effects)
         case .storedChanged(let stored): myself.stored = stored
-        case .serving(let isServing): setServing(isServing, &effects)
+        case .serving(let isServing): setServing(isServing, at: now, &effects)
         case .founded(let cluster): if self.cluster == 0 { self.cluster = cluster }
         case .leave: leave(at: now, &effects)
         }
@@ -309,11 +309,11 @@ extension SWIMInstance {
         raiseIncarnation(above: myself.incarnation, &effects)
     }
 
-    mutating func setServing(_ isServing: Bool, _ effects: inout [Effect]) {
+    mutating func setServing(_ isServing: Bool, at now: Instant, _ effects: inout [Effect]) {
         self.isServing = isServing
         guard isServing, let accusation = unansweredAccusation else { return }
         unansweredAccusation = nil
-        if phase == .member { raiseIncarnation(above: accusation, &effects) }
+        if phase == .member { refute(accusation, at: now, &effects) }
     }
 
     /// Announces that this member is leaving.
