@@ -114,7 +114,7 @@ public struct LeaseRequest: Equatable, Sendable {
     /// The boot ID of the process that this one succeeds, which has given its lease back; else 0.
     public var predecessor: UInt64 = 0
     /// The node's findings as a witness, if it has any.
-    var testimony: Testimony?
+    package var testimony: Testimony?
 }
 
 /// The leader's answer to a request for a lease.

@@ -10,7 +10,7 @@ public struct WitnessRequest: Equatable, Sendable {
     /// The epoch installed on all of the owner's event loops.
     var installedEpoch: UInt64
     /// The epoch that began the list of witnesses which the owner obeys.
-    var listEpoch: UInt64
+    package var listEpoch: UInt64
     /// True if the request and its answer travel over TCP, because datagrams got no answer.
     var isOverStream = false
 }
@@ -22,7 +22,7 @@ public struct WitnessAnswer: Equatable, Sendable {
     /// The boot ID of the owner that asked.
     var bootID: UInt64
     /// True if the answer counts towards the short lease.
-    var isGranted = false
+    package var isGranted = false
     /// The epoch in which the owner was removed early, if it has not installed that; else 0.
     var removalEpoch: UInt64 = 0
     /// As in the request.
@@ -32,11 +32,11 @@ public struct WitnessAnswer: Equatable, Sendable {
 /// A witness's findings, which its lease requests carry to the leader.
 public struct Testimony: Equatable, Sendable {
     /// The epoch of the table that lists the accused processes and their witnesses.
-    var epoch: UInt64
+    package var epoch: UInt64
     /// The members that have obeyed the list, and then fallen silent.
-    var accused: [NodeID]
+    package var accused: [NodeID]
     /// The epoch of the early removal whose member has no lease from this witness; 0 for none.
-    var confirmedEpoch: UInt64
+    package var confirmedEpoch: UInt64
 }
 
 extension WitnessRequest: ProtobufMessage {

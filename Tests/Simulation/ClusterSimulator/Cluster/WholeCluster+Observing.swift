@@ -121,6 +121,7 @@ extension WholeCluster {
                 + "\(String(describing: before)) -> \(String(describing: after))")
         try judgeSoftness(ofExecuting: operation, execution, loop)
         try judgeTime(operation, before, after, loop)
+        try judgeReturn(executing: operation, loop)
         countKept(operation.key, before, after, process)
         try judgeFence(operation, before, after, execution.reply, on: node, process)
         try ledger.executed(operation, before, after, at: world.now)

@@ -152,6 +152,9 @@ extension WholeCluster {
                 "\(node.name) lease until \(lease.end.nanoseconds / 1_000) us,"
                     + " settled \(lease.settled), delivered \(lease.delivered)")
             world.coverage.add(.leases)
+            if lease.settled > process.lease.settled {
+                try judgeSettling(of: lease.settled, on: node)
+            }
             process.lease = lease
         case .suspicionChanged(let member, let isSuspect):
             process.suspects.removeAll { $0 == member }
@@ -170,6 +173,7 @@ extension WholeCluster {
             world.note("\(node.name) \(event)")
             count(event)
             try judgeFounding(event)
+            try judgeEarlyRemoval(in: event)
             if case .tableChanged(_, .beginHandOff) = event, process.control.isLeader,
                 let topology = process.control.topology
             {
@@ -226,9 +230,9 @@ extension WholeCluster {
     private mutating func send(
         _ said: Message, from index: Int, to address: SWIMInstance.Address, isStream: Bool
     ) throws(Finding) {
-        guard let receiver = machine(at: address), receiver != index,
-            world.network.finds(address.text, from: index)
-        else { return }
+        guard let receiver = machine(at: address), receiver != index else { return }
+        try judgeWitnesses(in: said, from: nodes[index], to: nodes[receiver])
+        guard world.network.finds(address.text, from: index) else { return }
         if has(.datagramsNeeded), case .swim(let inner) = said.body,
             case .streamPing = inner.body
         {

@@ -38,6 +38,7 @@ struct WholeCluster {
     var nodes = ClusterMachines()
     var ledger: PromiseLedger
     var softAnswers = SoftAnswerLedger()
+    var witnesses = WitnessLedger()
     var pool: PoolLedger
     /// The expiry times of values that have a TTL.
     var ends: [String: ItemEnd] = [:]

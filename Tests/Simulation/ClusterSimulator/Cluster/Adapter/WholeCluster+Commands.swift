@@ -97,6 +97,7 @@ extension WholeCluster {
                 loop.router.refuse(header.identifier, refusal, text: $0, into: &loop.reply.bytes)
             }
         }
+        try judgeAccepting(header, loop)
         // A leap of the sender's clock has extended the deadline, which no owner can know. That
         // fault is excluded if it lets a write outlast its late answer.
         if frame.isMistimed, world.now > frame.givenUpAt,

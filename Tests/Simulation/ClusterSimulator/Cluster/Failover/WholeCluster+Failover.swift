@@ -100,13 +100,13 @@ extension WholeCluster {
             try run(until: world.now + 1_500_000_000)
         }
         guard victim.index != leader, let process = victim.process,
-            let witnesses = leaderControl?.topology?.witnesses.nodes
+            let listed = leaderControl?.topology?.witnesses.nodes
         else { return }
         world.note("drill: \(victim.name) is accused wrongly")
         world.coverage.add(.wrongAccusations)
         lure = victim.index
         for number in clients.indices { clients[number].loyalty = 0 }
-        let others = nodes.filter { witnesses.contains($0.id) && $0.index != victim.index }
+        let others = nodes.filter { listed.contains($0.id) && $0.index != victim.index }
         let lagging = accusing.pick(others.filter { $0.index != leader })
         process.isDiskHeld = accusing.chance(permille: 700)
         process.areTablesHeld = accusing.chance(permille: 500)
@@ -115,12 +115,31 @@ extension WholeCluster {
         for node in others { world.network[from: node.index, to: victim.index].slowness = slowness }
         try run(until: world.now + slowness + 200_000_000)
         cutRequests(of: victim, to: others, by: 1)
+        if accusing.chance(permille: 100) { try changeListSlowly(others) }
+        // A witness that still answers the victim may restart just before the removal.
+        let loyal = others.count > 3 && accusing.chance(permille: 300) ? lagging : nil
+        if let loyal { cutRequests(of: victim, to: [loyal], by: -1) }
         let last = leaderControl?.raft.lastIndex
         try run(atMost: Self.failoverTime) { $0.leaderControl?.raft.lastIndex != last }
+        if let loyal {
+            cutRequests(of: victim, to: [loyal], by: 1)
+            stop(loyal.index, losingPower: false, forHowLong: 0)
+            try run(until: world.now + 600_000_000)
+        }
         try lag(lagging, whileAskedBy: victim, others)
         (process.isDiskHeld, process.areTablesHeld, lure) = (false, false, nil)
         world.network.changeAll { $0.slowness = 0 }
         try settle(within: ClusterSimulation.recovery, "who was accused wrongly comes back")
+    }
+
+    /// Keeps a change of the list from being committed until the accusations have arrived.
+    private mutating func changeListSlowly(_ witnesses: [ClusterNode]) throws(Finding) {
+        try run(until: world.now + 450_000_000)
+        let processes = witnesses.compactMap(\.process)
+        for process in processes { process.isDiskHeld = true }
+        if let leader { try ask(.failOver(fast: false), at: leader) }
+        try run(until: world.now + 250_000_000)
+        for process in processes { process.isDiskHeld = false }
     }
 
     /// Lets an accused node reach its witnesses for some moments, while one is late or restarts.
@@ -142,6 +161,15 @@ extension WholeCluster {
         }
         process?.isDiskHeld = false
         try run(until: world.now + accusing.within(0...1_000_000_000))
+        if let witness, let leader, accusing.chance(permille: 400) {
+            // The witness may have confirmed, and starts again with an older table.
+            stop(witness.index, losingPower: false, forHowLong: 0)
+            world.network[from: leader, to: witness.index].cuts += 1
+            cutRequests(of: victim, to: [witness], by: -1)
+            try run(until: world.now + 300_000_000)
+            cutRequests(of: victim, to: [witness], by: 1)
+            world.network[from: leader, to: witness.index].cuts -= 1
+        }
         cutRequests(of: victim, to: others, by: -1)
     }
 

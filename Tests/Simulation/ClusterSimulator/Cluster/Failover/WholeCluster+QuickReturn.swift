@@ -1,6 +1,7 @@
 // The drill and the checks of a quick return, the one case in which old items become valid again.
 
 import ControlPlane
+import DataPlane
 import Placement
 import Primitives
 
@@ -19,17 +20,34 @@ extension WholeCluster {
             let write = try carryOut(.set, key, at: accusing.below(nodes.count))
             if write.reply == .done { written[key] = write.operation.after }
         }
+        if accusing.chance(permille: 200) {
+            // The first change overflows a list.
+            for shard in others.flatMap({ nodes[$0].process?.shards ?? [] }) {
+                shard.shard.changes.listLimit = 0
+            }
+        }
         world.note("drill: \(victim.name) stands still, with the fast failover")
         let end = world.now + Self.standstill
         victim.machine.pause(from: world.now, until: end)
         while isMember(victim.index, bootID), world.now < end {
             try run(until: world.now + 10_000_000)
         }
+        if accusing.chance(permille: 150) {
+            written = [:]
+            try discardAbsentItems(at: others)
+        }
         for key in keys.indices where world.now < end && accusing.chance(permille: 400) {
             written[key] = nil
             try change(key, by: accusing.chance(permille: 500) ? .set : .delete, through: others)
         }
-        try run(until: max(world.now, end) + 1_000_000_000)
+        if accusing.chance(permille: 250), let leader {
+            let prefix = drawPrefix()
+            written = written.filter { !keys[$0.key].starts(with: prefix.utf8) }
+            try flush(prefix, at: leader)
+        }
+        try run(until: max(world.now, end))
+        if accusing.chance(permille: 250) { try flushAtSwitch() }
+        try run(until: world.now + 1_000_000_000)
         try awaitStableTable()
         for (key, bytes) in keys.enumerated() {
             let read = try carryOut(.gets, key, at: victim.index)
@@ -43,6 +61,33 @@ extension WholeCluster {
                     "\(read.operation.brief) is told \(read.reply), not \(item.value)")
             }
         }
+    }
+
+    /// Does what `kiln discard-absent` does, once the nodes have the table without the absent one.
+    private mutating func discardAbsentItems(at others: [Int]) throws(Finding) {
+        try run(until: world.now + 200_000_000)
+        world.note("drill: the absent node's items are discarded")
+        for process in others.compactMap({ nodes[$0].process }) {
+            let epoch = process.table?.epoch ?? 0
+            for shard in process.shards { shard.shard.changes.discard(through: epoch) }
+        }
+    }
+
+    /// Flushes everything between the switch of a quick return and its end.
+    private mutating func flushAtSwitch() throws(Finding) {
+        try run(atMost: 1_000_000_000) {
+            $0.leaderControl?.topology?.handOffs.contains { $0.restored != nil } == true
+        }
+        if let leader { try flush(nil, at: leader) }
+    }
+
+    /// Checks that the target of a quick return executes no command while its items do not count.
+    func judgeReturn(executing operation: ClusterOperation, _ loop: ClusterLoop) throws(Finding) {
+        guard options.failsOverFast, !operation.isPlainRead, let table = loop.gate?.table,
+            case .serve? = verdict(loop, operation.key),
+            isReturningQuickly(operation.key, in: table.topology)
+        else { return }
+        throw Finding("a returning owner waits for the end of the hand-off", operation.brief)
     }
 
     /// Returns true if a table has a quick return of a key that has switched.
@@ -70,7 +115,7 @@ extension WholeCluster {
                 "what was changed meanwhile does not come back",
                 "table \(table.epoch) makes \(item) valid as key-\(key) on \(node.name)")
         }
-        guard roles.contains(where: { $0.state == .complete }) else { return }
+        guard roles.contains(where: { $0.isWhole && $0.state != .doubtful }) else { return }
         throw Finding(
             "a backup that has missed changes does not count",
             "table \(table.epoch) trusts the backup of key-\(key) after a quick return")
