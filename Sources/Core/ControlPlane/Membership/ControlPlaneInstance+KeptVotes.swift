@@ -63,9 +63,8 @@ extension ControlPlaneInstance {
                 // The items of a switched hand-off would count on neither node.
                 topology.handOffs.allSatisfy({ $0.phase == .copying }),
                 // A node that has just gone may have left keys without their second copy.
-                Protection(topology, state.backups, isAlive: { _ in true }).owners.allSatisfy({
-                    $0.keys.covered == $0.keys.owned || $0.keys.sharesMachine
-                })
+                Protection(topology, state.backups, isAlive: { _ in true }).owners
+                    .allSatisfy(\.keys.hasSecondCopy)
             else { return }
         }
         leaving?.step = .membership

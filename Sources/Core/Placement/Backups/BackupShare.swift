@@ -7,6 +7,8 @@ public struct BackupShare: Equatable, Sendable {
     public private(set) var owned = 0.0, covered = 0.0
     /// True if a complete backup counts for nothing, because it is on the owner's machine.
     public private(set) var sharesMachine = false
+    /// True if other nodes have all its keys, on whichever machine.
+    public private(set) var hasSecondCopy = true
     /// True if none of the member's keys moves, or is still to be sent to a backup node.
     public private(set) var isCopied = true
 
@@ -40,7 +42,9 @@ public struct BackupShare: Equatable, Sendable {
             shares[piece.owner].owned += share
             if whole.contains(where: { machines[$0.node] != machines[owner] }) {
                 shares[piece.owner].covered += share
-            } else if !whole.isEmpty {
+            } else if whole.isEmpty {
+                shares[piece.owner].hasSecondCopy = false
+            } else {
                 shares[piece.owner].sharesMachine = true
             }
             let isSent = !table.hasBackupRoles || piece.backups.roles.map(\.state) == [.complete]
