@@ -106,6 +106,22 @@ import Testing
         #expect((1_300...4_000).contains(failOver(from: "b", to: "c")))
     }
 
+    @Test mutating func anOldRemovalIsNoObstacleForANewNode() throws {
+        cluster.isolated = ["b"]
+        #expect(failOver(from: "b", to: "c") < 700)
+        cluster.isolated = []
+        cluster.run(milliseconds: 11_000)
+        try cluster.start("d", .join(["a:21211"]))
+        cluster.run(milliseconds: 3_000)
+        #expect(witnesses(at: "d").earlyRemoval != nil && obstacle(at: "d") == nil)
+    }
+
+    @Test mutating func aNodeWithoutALeaderSaysSo() {
+        cluster.isolated = ["a", "b"]
+        cluster.run(milliseconds: 3_000)
+        #expect(obstacle(at: "c") == .noLeader)
+    }
+
     @Test mutating func anOlderReleaseEndsTheList() throws {
         cluster.settings.protocolVersion = Witnesses.protocolVersion - 1
         try cluster.start("d", .join(["a:21211"]))

@@ -11,11 +11,15 @@ public enum FailoverObstacle: Equatable, Sendable {
     case setting
     /// A node runs a release without the fast failover.
     case olderRelease
+    /// This node knows no leader.
+    case noLeader
+    /// Rebalancing is paused, so a removed member would not get its keys back.
+    case pausedRebalancing
     /// Fewer than three members vote and serve.
     case tooFewVoters
     /// A recent early removal rules out another one of these members.
     case rationed([String])
-    /// These members have not sent all their backed-up items to a running backup node.
+    /// These members have backed-up items that no running backup node has.
     case incompleteBackups([String])
 }
 
@@ -31,7 +35,9 @@ extension ControlPlaneInstance {
 
     /// Starts to obey the table's witnesses, if all event loops know them.
     mutating func obeyWitnesses(at now: Instant, _ effects: inout [Effect]) {
-        guard let list = state.topology?.witnesses, list.since <= installedEpoch, !member.isNear
+        guard let list = state.topology?.witnesses, list.since <= installedEpoch,
+            // A near node needs no short lease unless an operator has given it keys.
+            !member.isNear || failover.hasObeyed || state.topology?.owns(id) == true
         else { return }
         let before = usableLease
         failover.obey(list, at: now)
@@ -115,7 +121,7 @@ extension ControlPlaneInstance {
     /// Records a newly applied table.
     mutating func noteWitnesses(of topology: Topology, at now: Instant) {
         raft.standInOrder(!topology.witnesses.nodes.isEmpty)
-        failover.apply(topology, settings.failover, at: now)
+        failover.apply(topology, settings.failover, isHistory: history != nil, at: now)
         testify(at: now)
     }
 
@@ -130,15 +136,20 @@ extension ControlPlaneInstance {
     func earlyRemoval(_ topology: Topology, at now: Instant) -> Command? {
         guard let leaderState, case let accused = failover.accused(in: topology, at: now),
             !accused.isEmpty, appliedIndex >= leaderState.inheritedIndex, !hasOlderRelease,
-            !isMajorityStopping,
+            !isMajorityStopping, !state.operatorOverrides.isPaused,
             // The accusations prove only that a member obeys the list which this table has.
             !unappliedCommands.contains(where: \.mayChangeWitnesses)
+        else { return nil }
+        // A member that has only stalled may have the last copy of a failed one's items.
+        let absent = topology.members.filter {
+            accused.contains($0.id) || !isAlive($0) || failover.isLate($0.id, at: now)
+        }
+        guard absent.allSatisfy({ hasWholeBackups($0, topology, besides: absent.map(\.id)) })
         else { return nil }
         let member = topology.members.first { member in
             accused.contains(member.id) && member.id != id
                 && topology.members.contains { $0.id != member.id && $0.weight > 0 }
                 && now >= failover.rationEnd(for: member, settings.failover)
-                && hasWholeBackups(member, topology, besides: accused)
                 && !leaderState.restarts.isRestarting(member.id, in: topology, at: now)
         }
         return member.map { .remove($0.id, bootID: $0.bootID, .silent) }
@@ -147,10 +158,13 @@ extension ControlPlaneInstance {
     private func hasWholeBackups(_ owner: Member, _ topology: Topology, besides lost: [NodeID] = [])
         -> Bool
     {
-        topology.ring.backups.isEmpty || !topology.owns(owner.id)
-            || topology.hasReceipts(of: owner.id) { node in
-                !lost.contains(node.id) && (node.id == id || swim.member(node.id)?.status == .alive)
-            }
+        guard !topology.ring.backups.isEmpty, topology.owns(owner.id) else { return true }
+        return state.backups.counts(of: owner.id).allSatisfy { $0.missing == 0 }
+            && topology.hasReceipts(of: owner.id) { !lost.contains($0.id) && isAlive($0) }
+    }
+
+    private func isAlive(_ member: Member) -> Bool {
+        member.id == id || swim.member(member.id)?.status == .alive
     }
 
     /// Returns true if a node was removed early, and may still serve under an older table.
@@ -199,7 +213,9 @@ extension ControlPlaneInstance {
         guard let topology = state.topology, topology.ring.failsOverFast else { return .setting }
         guard !hasOlderRelease else { return .olderRelease }
         guard !topology.witnesses.nodes.isEmpty else { return .tooFewVoters }
-        let owners = topology.members.filter { !$0.isNear }
+        guard raft.leader != nil else { return .noLeader }
+        guard !state.operatorOverrides.isPaused else { return .pausedRebalancing }
+        let owners = topology.members.filter { !$0.isNear || $0.weight > 0 }
         let rationed = owners.filter { now < failover.rationEnd(for: $0, settings.failover) }
         guard rationed.isEmpty else { return .rationed(rationed.map(\.name)) }
         let unprotected = owners.filter { !hasWholeBackups($0, topology) }

@@ -24,6 +24,8 @@ struct FastFailover: Sendable {
     )
     /// The silence after which an accusation is useless, because the serve lease has expired.
     private static let longestSilence = Duration.seconds(2)
+    /// The silence after which an owner may have failed, although it is not accused yet.
+    private static let lateness = Duration.milliseconds(250)
     /// The gap between a witness's steps that shows a stall of its own.
     private static let stall = Duration.milliseconds(150)
     /// The time for which the leader believes an accusation.
@@ -48,6 +50,9 @@ struct FastFailover: Sendable {
     private var askedAt = Instant.distantPast
     /// The time of this owner's next requests.
     var askAt = Instant.distantFuture
+
+    /// True once this process has obeyed a list; it must then obey all later ones.
+    var hasObeyed: Bool { listEpoch > 0 }
 
     /// Starts to obey a list, once all event loops use a table that has it.
     ///
@@ -181,7 +186,9 @@ struct FastFailover: Sendable {
 
     private var testimonies: [(witness: NodeID, testimony: Testimony, at: Instant)] = []
     /// The recent early removals, oldest first, which every node records in case it is elected.
-    private var removals: [(id: NodeID, bootID: UInt64, epoch: UInt64, at: Instant)] = []
+    private var removals: [(id: NodeID, bootID: UInt64, at: Instant)] = []
+    /// The table's latest early removal, and the time at which this process has learnt of it.
+    private var recorded = (epoch: UInt64(0), at: Instant.distantPast)
 
     /// Records the findings in a lease request.
     mutating func note(_ testimony: Testimony?, of witness: NodeID, at now: Instant) {
@@ -189,8 +196,16 @@ struct FastFailover: Sendable {
         if let testimony { testimonies.append((witness, testimony, now)) }
     }
 
+    /// Returns true if an owner's latest requests have not reached this witness.
+    func isLate(_ owner: NodeID, at now: Instant) -> Bool {
+        askers.contains { $0.id == owner && now >= $0.heardAt.advanced(by: Self.lateness) }
+    }
+
     /// Returns the members that a majority of the table's witnesses accuses.
+    ///
+    /// Returns none while the table's one record of a removal must still outlast a serve lease.
     func accused(in topology: Topology, at now: Instant) -> [NodeID] {
+        guard now >= recorded.at.advanced(by: Self.longestSilence) else { return [] }
         let list = topology.witnesses.nodes
         let accusations = testimonies.filter {
             list.contains($0.witness) && $0.testimony.epoch == topology.epoch
@@ -220,25 +235,28 @@ struct FastFailover: Sendable {
 
     // MARK: Tables
 
-    /// Records a newly applied table.
-    mutating func apply(_ topology: Topology, _ settings: FailoverSettings, at now: Instant) {
+    /// Records a newly applied table; a removal from before this process uses up no ration.
+    mutating func apply(
+        _ topology: Topology, _ settings: FailoverSettings, isHistory: Bool, at now: Instant
+    ) {
         for (place, asker) in askers.enumerated()
         where !topology.lists(asker.id, bootID: asker.bootID) {
             askers[place].listEpoch = 0
         }
         testimonies.removeAll { topology.memberIndex(of: $0.witness) == nil }
-        guard let removal = topology.witnesses.earlyRemoval, removal.epoch != removals.last?.epoch
-        else { return }
+        guard let removal = topology.witnesses.earlyRemoval, removal.epoch != recorded.epoch else {
+            return
+        }
+        recorded = (removal.epoch, now)
+        guard !isHistory else { return }
         removals.removeAll { now >= $0.at.advanced(by: settings.pauseForMember) }
-        removals.append((removal.node, removal.bootID, removal.epoch, now))
+        removals.append((removal.node, removal.bootID, now))
     }
 }
 
 /// The rations of early removals, which keep a node that stalls from flapping.
 public struct FailoverSettings: Equatable, Sendable {
     /// The shortest time between two early removals.
-    ///
-    /// It must outlast a serve lease, because the table records only the latest one.
     public var pauseForCluster = Duration.seconds(10)
     /// The shortest time between two early removals of one process.
     public var pauseForMember = Duration.seconds(600)

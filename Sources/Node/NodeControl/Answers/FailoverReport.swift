@@ -18,6 +18,8 @@ package struct FailoverReport: Equatable, Sendable {
             switch obstacle {
             case nil, .setting: nil
             case .olderRelease: "a member runs an older release"
+            case .noLeader: "this node knows no leader"
+            case .pausedRebalancing: "rebalancing is paused"
             case .tooFewVoters: "fewer than three voters are serving"
             case .rationed(let names):
                 "a recent early removal rules out another for \(Self.list(names))"

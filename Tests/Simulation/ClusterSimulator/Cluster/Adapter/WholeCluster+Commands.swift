@@ -99,9 +99,9 @@ extension WholeCluster {
         }
         try judgeAccepting(header, loop)
         // A leap of the sender's clock has extended the deadline, which no owner can know. That
-        // fault is excluded if it lets a write outlast its late answer.
+        // fault is excluded if it lets a write outlast its late answer or its repetition.
         if frame.isMistimed, world.now > frame.givenUpAt,
-            frame.operations.contains(where: \.isAnsweredSoftly)
+            frame.operations.contains(where: { $0.isAnsweredSoftly || $0.isBackedUp })
         {
             return world.note("\(frame.operations[0].brief) is dropped after a clock leap")
         }
