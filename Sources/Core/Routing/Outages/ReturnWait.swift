@@ -9,13 +9,13 @@ internal import Primitives
 
 /// Decides which commands of one event loop wait for this node's return.
 struct ReturnWait {
-    /// The time without commands which shows that the clients could not reach this node either.
-    private static let silence = Interval.seconds(1)
     /// The longest time for which commands wait, once for each lost lease.
     private static let limit = Interval.seconds(3)
 
     /// True from the loss of the serve lease until a while after it is back.
     private(set) var isActive = false
+    /// The time without commands which shows that the clients could not reach this node either.
+    private var silence = Interval.seconds(1)
     /// The last time at which this loop had the lease, or routed a client's command.
     private var lastSign: Instant?
     private var regainedAt: Instant?
@@ -52,6 +52,10 @@ struct ReturnWait {
 
     /// Records a new routing table.
     mutating func install(_ topology: Topology, id: NodeID, bootID: UInt64) {
+        // The fast failover removes a node after a shorter pause.
+        let witnesses = topology.witnesses
+        let isFast = !witnesses.nodes.isEmpty || witnesses.removalEpoch(of: id) > 0
+        silence = isFast ? .milliseconds(500) : .seconds(1)
         formerKeys = topology.previousOwners.first { $0.id == id && $0.bootID == bootID }
             .map { ArcSet($0.holdings.map(\.arc), on: topology.placement) }
     }
@@ -61,15 +65,13 @@ struct ReturnWait {
         _ key: RawSpan, _ hash: KeyHash, _ verdict: ServeGate.Verdict, isRenewing: Bool = false,
         at now: Instant
     ) -> Bool {
+        if end == nil, let lastSign, now - lastSign >= silence { end = now + Self.limit }
+        lastSign = now
         if isRenewing, verdict == .unsettled {
             let end = renewalEnd ?? now + Outage.writeWait
             renewalEnd = end
             if now < end { return true }
         }
-        if end == nil, let lastSign, now - lastSign >= Self.silence {
-            end = now + Self.limit
-        }
-        lastSign = now
         guard let end, now < end else { return false }
         return switch verdict {
         case .serve, .stale: false
