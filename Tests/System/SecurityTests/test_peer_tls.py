@@ -176,6 +176,7 @@ def test_strangers_are_refused_and_both_sides_say_why(
             with Node(*words, *flags) as node:
                 wait_until(lambda n=node, o=own: o in n.log(), f"{name} says why: {own}")
                 wait_until(lambda o=others: o in trio.nodes[0].log(), f"it is said of {name}: {others}")
+                wait_until(lambda n=node: "can't be reached" in n.log(), f"{name} names the peer")
                 told = [line for line in node.log().splitlines() if "can't be reached" in line]
                 # It goes on trying, and says it once.
                 assert len(told) == len(set(told))
