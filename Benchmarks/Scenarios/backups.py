@@ -44,14 +44,13 @@ Address = tuple[str, int]
 
 @dataclass
 class Timing:
-    """The settings that decide how soon a lost machine is replaced."""
+    """The settings that decide how soon a lost machine is replaced. Kiln always has its defaults."""
 
-    kiln_failover: str
     valkey_timeout_milliseconds: int
     client_timeout_seconds: float
 
 
-TIMINGS = {"default": Timing("patient", 15_000, 4.0), "short": Timing("fast", 1_000, 1.0)}
+TIMINGS = {"default": Timing(15_000, 4.0), "short": Timing(1_000, 1.0)}
 
 
 @dataclass
@@ -70,10 +69,10 @@ def kiln_system(timing: Timing) -> Iterator[System]:
     """Runs three nodes that back up every counter."""
     with tempfile.NamedTemporaryFile() as key:
         Path(key.name).write_text("5a" * 32)
-        cluster = NetworkCluster(3, Path(key.name), "--backup", "count:*", "--failover", timing.kiln_failover)
+        cluster = NetworkCluster(3, Path(key.name), "--backup", "count:*")
         with cluster:
             wait_until(lambda: cluster.nodes[0].verb("backup")["is_protected"], "the keys are protected")
-            wait_until(lambda: cluster.nodes[0].verb("failover")["in_force"] == timing.kiln_failover, "the timing")
+            wait_until(lambda: cluster.nodes[0].verb("failover")["in_force"] == "fast", "the failover is fast")
             addresses = [node.address for node in cluster.nodes]
             yield System(cluster.network, addresses, [cluster.nodes[0].process], b"ma count:%d N0 J1 v\r\n", timing)
 
@@ -226,8 +225,9 @@ def main() -> None:
         {COUNTERS} clients increment a counter each, every {INCREMENT_SECONDS * 1e3:.0f} ms, while one machine is away
         for {OUTAGE_SECONDS:.0f} s. Clients still reach a machine that is cut off from the others.""",
         f"""With the servers' default timing, clients have a timeout of {default.client_timeout_seconds:.0f} s. The
-        short timing is `--failover fast` and Valkey's `cluster-node-timeout {short.valkey_timeout_milliseconds}`, and
-        clients wait {short.client_timeout_seconds:.0f} s. A client of a paused machine always waits that long.""",
+        short timing is Valkey's `cluster-node-timeout {short.valkey_timeout_milliseconds}`, with clients that
+        wait {short.client_timeout_seconds:.0f} s; Kiln keeps its defaults. A client of a paused machine always
+        waits that long.""",
         show_table(["timing", "the machine is", "acknowledged increments lost", "longest time without one, s"], losses),
         f"""A `set` of {len(VALUE)} bytes at its owner, and Valkey's `SET` with `WAIT 1`. CPU time is that of all
         servers, with 32 clients; latency is for one client. Medians of {options.rounds} runs in turn.""",

@@ -57,7 +57,7 @@ public struct ClusterConfiguration: Equatable, Sendable {
     }
 
     /// Creates the default configuration, which founds a one-node cluster.
-    public init() { ring.afterOutage = .auto }
+    public init() { (ring.afterOutage, ring.failsOverFast) = (.auto, true) }
 
     /// Throws if a setting is invalid.
     package func validate() throws(NodeError) {

@@ -46,7 +46,7 @@ struct SurvivalOptions: ParsableArguments {
         help: ArgumentHelp(
             "How soon a lost node is replaced. fast: after about 0.7 s, if three voters run;"
                 + " patient: after 2 to 3 s. Applies when the cluster is created;"
-                + " `kiln failover` changes it. (default: patient)",
+                + " `kiln failover` changes it. (default: fast)",
             valueName: "timing"))
     var failover: FailoverTiming?
 
@@ -114,8 +114,8 @@ struct SurvivalOptions: ParsableArguments {
                 throw ValidationError(
                     "--failover needs a cluster: add --join or --bootstrap-expect")
             }
-            node.cluster?.ring.failsOverFast = failover == .fast
             node.cluster?.foundingOptions.append(.failover(isFast: failover == .fast))
+            node.cluster?.ring.failsOverFast = failover == .fast
         }
         if let backupReserve { node.cluster?.resilience.backupReservePercent = backupReserve }
         node.memoryFile = memoryFile

@@ -11,11 +11,11 @@ from .cluster import Cluster, Node
 class LastingCluster(Cluster):
     """Three nodes that are started again on their own ports; each has a file for its items."""
 
-    def __init__(self, option: str, folder: str | None):
+    def __init__(self, option: str, folder: str | None, *flags: str):
         self.option = option
         self.files = Path(tempfile.mkdtemp(prefix="kiln-test-", dir=folder))
         self.peers: dict[int, int] = {}
-        super().__init__([1] * 3)
+        super().__init__([1] * 3, *flags)
 
     def launch(self, number: int, flags: list[str]) -> Node:
         flags += [self.option, str(self.files / f"n{number}")]

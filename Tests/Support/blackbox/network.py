@@ -136,6 +136,24 @@ class Network:
         self.deafen(one, other)
         self.deafen(other, one)
 
+    def reject(self, one: list[int], other: list[int]) -> None:
+        """Each of two groups of nodes refuses the other's packets, as if no process were listening."""
+        rules = ("tcp flags & rst == 0 reject with tcp reset", "udp dport 21211 reject")
+        for hearers, speakers in ((one, other), (other, one)):
+            sources = ", ".join(self.address(number) for number in speakers)
+            for number, rule in itertools.product(hearers, rules):
+                self._inside(self.names[number], f"nft add rule inet cut input ip saddr {{ {sources} }} {rule}")
+
+    def redirect_links(self, number: int, address: str) -> None:
+        """Sends the other nodes' connections to a node's peer port to an address on its loopback interface."""
+        for words in (
+            "sysctl -q net.ipv4.conf.eth0.route_localnet=1",
+            "nft add table ip proxy",
+            "nft add chain ip proxy links { type nat hook prerouting priority dstnat ; }",
+            f"nft add rule ip proxy links tcp dport 21211 dnat to {address}",
+        ):
+            self._inside(self.names[number], words)
+
     def isolate(self, number: int) -> None:
         """Drops all packets between one node and the other nodes and clients, either way."""
         self._inside(self.names[number], "nft add rule inet cut input iifname eth0 drop")

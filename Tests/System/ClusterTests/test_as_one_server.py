@@ -7,7 +7,7 @@ import time
 
 import pytest
 from blackbox import binary
-from blackbox.cluster import Cluster
+from blackbox.cluster import PATIENT, Cluster
 from blackbox.pausing import pause, resume
 from blackbox.waiting import wait_until
 from test_limits_between_nodes import owned_by
@@ -15,7 +15,7 @@ from test_limits_between_nodes import owned_by
 
 def test_a_meta_get_has_its_key_and_opaque_back_though_the_owner_is_gone() -> None:
     """Clients find by them which question was answered."""
-    with Cluster([1, 1, 1]) as cluster, cluster.nodes[0].connect() as home:
+    with Cluster([1, 1, 1], *PATIENT) as cluster, cluster.nodes[0].connect() as home:
         lost = owned_by(cluster, 2)[0]
         cluster.nodes[2].kill()
         end = time.monotonic() + 1

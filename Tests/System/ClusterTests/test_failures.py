@@ -101,8 +101,12 @@ def test_a_stopped_node_is_taken_out_and_comes_back(three: Cluster) -> None:
     pause(three.nodes[number].process)
     try:
         take_over_seconds(three, asked)
-        states = {m["name"]: m["state"] for m in three.nodes[asked].verb("members")["members"]}
-        assert states[f"n{number}"] in ("dead", "suspect")
+
+        def states() -> dict[str, str]:
+            return {m["name"]: m["state"] for m in three.nodes[asked].verb("members")["members"]}
+
+        # The fast failover does not wait for gossip.
+        wait_until(lambda: states()[f"n{number}"] in ("dead", "suspect"), "gossip notices the silence")
     finally:
         resume(three.nodes[number].process)
     three.await_ring(3)

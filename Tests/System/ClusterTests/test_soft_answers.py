@@ -6,7 +6,7 @@ import urllib.request
 
 from bench import end_of, start, wait_for_reads
 from blackbox import binary
-from blackbox.cluster import ERRORS, Cluster, run_kiln
+from blackbox.cluster import ERRORS, PATIENT, Cluster, run_kiln
 from blackbox.lasting import LastingCluster
 from blackbox.pausing import pause, resume
 from blackbox.waiting import wait_until
@@ -93,7 +93,7 @@ def test_a_paused_owner_wakes_without_the_values_that_were_to_be_replaced():
 
 
 def test_a_node_returns_with_its_items_but_not_with_those_that_were_to_be_replaced():
-    with Cluster([1, 1, 1]) as cluster:
+    with Cluster([1, 1, 1], *PATIENT) as cluster:
         number = (cluster.leader() + 1) % 3
         home, keys = cluster.nodes[(number + 1) % 3], stored_on(cluster, number)
         pause(cluster.nodes[number].process)
@@ -109,7 +109,7 @@ def test_a_node_returns_with_its_items_but_not_with_those_that_were_to_be_replac
 
 
 def test_a_restarted_node_keeps_its_items_but_not_those_that_were_to_be_replaced():
-    with LastingCluster("--memory-file", "/dev/shm") as cluster:
+    with LastingCluster("--memory-file", "/dev/shm", *PATIENT) as cluster:
         number = (cluster.leader() + 1) % 3
         home, keys = cluster.nodes[(number + 1) % 3], stored_on(cluster, number)
         cluster.nodes[number].kill()

@@ -23,8 +23,8 @@ def test_the_last_of_three(policy: str) -> None:
                 assert connection.ask_line(f"set {key} 0 0 3\r\nold\r\n".encode()) == b"STORED"
             for node in cluster.nodes[:2]:
                 node.kill()
-            wait_until(
-                lambda: last.statistics("cluster")["cluster_serve_lease_ms"] == "0", "its lease is over")
+            # Its short lease ends sooner, but commands wait for that one's renewal.
+            wait_until(lambda: "no leader has renewed" in last.log(), "its serve lease is over")
             for key in own:
                 connection.send(f"get {key}\r\nmg {key} v\r\n".encode())
                 if policy == "refuse":
