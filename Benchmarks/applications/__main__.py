@@ -84,6 +84,7 @@ def parse_options(words: list[str] | None = None) -> argparse.Namespace:
         default="",
         help="more options for the nodes, as in --kiln-options='--save-to {directory}/{node}'",
     )
+    add("--near-options", type=shlex.split, default="", help="more options for the near node")
     add(
         "--backups",
         choices=["none", "recipes", "all"],
@@ -133,6 +134,7 @@ def plan(options: argparse.Namespace) -> list[Job]:
             backups=options.backups,
             names=options.names,
             holds_near_socket=options.near_socket == "held",
+            near_flags=options.near_options,
             logs=options.logs,
         )
         for play, own_rounds in options.plays.items()

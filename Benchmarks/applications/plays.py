@@ -54,6 +54,7 @@ class Job:
     #: The number of names under which clients list a single address.
     names: int
     holds_near_socket: bool
+    near_flags: list[str]
     logs: Path | None
 
 
@@ -273,7 +274,7 @@ def run(job: Job) -> list[Round]:
     rounds = []
     with ExitStack() as stack:
         directory = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="kiln-apps-")))
-        way = Near(job.holds_near_socket) if job.way == Near.name else WAYS[job.way]()
+        way = Near(job.holds_near_socket, *job.near_flags) if job.way == Near.name else WAYS[job.way]()
         flags = [flag.replace("{directory}", str(directory)) for flag in job.kiln_flags]
         fleet = KilnFleet(way.init_options, flags) if job.servers == "kiln" else MemcachedFleet()
         stack.callback(fleet.close)

@@ -76,9 +76,10 @@ class Near(Way):
     title = "near node"
     init_options = ()
 
-    def __init__(self, holds_socket: bool) -> None:
+    def __init__(self, holds_socket: bool, *flags: str) -> None:
         #: True to hold the listening socket as kiln-near.socket does; false to let the node open it.
         self.holds_socket = holds_socket
+        self._flags = flags
 
     def addresses(self, names: int) -> list[str]:
         return [f"{self.path.parent}/{'./' * number}{self.path.name}" for number in range(names)]
@@ -90,7 +91,8 @@ class Near(Way):
     def start(self, fleet: Fleet, directory: Path, stack: ExitStack) -> None:
         assert isinstance(fleet, KilnFleet)
         self._cluster = fleet.cluster
-        self._node = self._cluster.start_near_node(self._cluster.add_near_machine("web1", self.holds_socket))
+        machine = self._cluster.add_near_machine("web1", self.holds_socket)
+        self._node = self._cluster.start_near_node(machine, *self._flags)
         self.await_serving()
 
     def kill(self) -> None:
@@ -100,7 +102,7 @@ class Near(Way):
         """Starts a killed node after the unit's delay."""
         machine = self._node.machine
         time.sleep(machine.unit.restart_seconds if self.holds_socket else OWN_SOCKET_RESTART_SECONDS)
-        self._node = self._cluster.start_near_node(machine)
+        self._node = self._cluster.start_near_node(machine, *self._flags)
 
     def await_serving(self) -> None:
         self._node.await_serving()
