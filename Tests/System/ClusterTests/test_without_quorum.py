@@ -24,7 +24,8 @@ def test_the_last_of_three(policy: str) -> None:
             for node in cluster.nodes[:2]:
                 node.kill()
             # Its short lease ends sooner, but commands wait for that one's renewal.
-            wait_until(lambda: "no leader has renewed" in last.log(), "its serve lease is over")
+            touch = f"touch {own[0]} 0\r\n".encode()
+            wait_until(lambda: connection.ask_line(touch) == b"SERVER_ERROR no serve lease", "its serve lease is over")
             for key in own:
                 connection.send(f"get {key}\r\nmg {key} v\r\n".encode())
                 if policy == "refuse":
