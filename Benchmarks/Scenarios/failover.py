@@ -170,10 +170,12 @@ def main() -> None:
         results[fault] = {"median": usual, "95 %": most, "all": times[-1], "longest command": max(waits)}
     rows = [[fault, *(f"{seconds:.2f}" for seconds in found.values())] for fault, found in results.items()]
     table(["seconds until a write is served", "median", "95 %", "all", "longest command"], rows)
-    removals, misses = stall(options.timing, options.stalls)
     limits = {"95 %": 0.7, "all": 0.9, "longest command": 0.9} if options.timing == "fast" else {}
     verdicts = [at_most(f"{fault}: {name}", results[fault][name], limits[name]) for fault in results for name in limits]
-    verdicts.append(holds(f"{options.stalls:,} stalls: {removals} removals, {misses} misses", removals + misses == 0))
+    if options.stalls:
+        removals, misses = stall(options.timing, options.stalls)
+        figure = f"{options.stalls:,} stalls: {removals} removals, {misses} misses"
+        verdicts.append(holds(figure, removals + misses == 0))
     for items in options.items:
         results[f"{items:,} items"] = {"return": (seconds := wake(options.timing, items))}
         verdicts.append(at_most(f"{items:,} items: seconds until they hit", seconds, 0.5 if limits else math.inf))
