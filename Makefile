@@ -1,7 +1,7 @@
 # Every task of the project by name; each is a script in scripts/ that can be run by itself.
 # `make help` prints the comments that begin with two number signs; `##@` begins a group.
 
-.PHONY: test-asan test-tsan fuzz-night help build package package-test run demo test test-full test-stress release-check check clients apps one-hop chart restarts bench figures lint setup install completions manuals asan tsan fuzz simulate soak mutants torture torture-teeth soak-node
+.PHONY: test-asan test-tsan fuzz-night help build dist package package-test run demo test test-full test-stress release-check check clients apps one-hop chart restarts bench figures lint setup install completions manuals asan tsan fuzz simulate soak mutants torture torture-teeth soak-node
 .DEFAULT_GOAL := help
 
 ARGS ?=
@@ -23,6 +23,10 @@ install:  ## install the output of `make build`; PREFIX=/usr/local, SYSCONFDIR=/
 
 run: build  ## build, and run a node; ARGS="-m 1024 -vv" passes options
 	.build/release/kiln serve $(ARGS)
+
+dist: build  ## build the archive (in dist), which runs without Swift on Linux with glibc 2.34 and OpenSSL 3
+	scripts/setup package
+	scripts/archive
 
 package: build  ## build the Debian package (in dist) and the Python package kiln-near
 	scripts/setup package
@@ -48,7 +52,7 @@ test-full:  ## run the other tests of CI, as root; PART=optimised, standalone, c
 test-stress:  ## run the server tests of `make test` ten times beside two busy loops
 	scripts/test-stress
 
-package-test:  ## pre-release checks: the package on plain Debian, the image build, an embedded node, the README's quick start
+package-test:  ## pre-release checks: the package and the archive on plain Debian, the image build, an embedded node, the README's quick start
 	scripts/package-test
 
 release-check:  ## run the long checks that have not passed on this commit, and record them; PART=tsan runs one
