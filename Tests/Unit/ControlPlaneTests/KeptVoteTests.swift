@@ -59,6 +59,18 @@ import Testing
         #expect(voters(at: "c") == ["a", "c", "d"])
     }
 
+    /// The two nodes that stay are a majority of three voters, though not of the interim four.
+    @Test(arguments: 0..<12)
+    mutating func nodesThatStopWhileAVoterIsReplacedLeaveTheTable(delay: Int) throws {
+        for name in ["d", "e"] { try cluster.start(name, .join(["a:21211"])) }
+        cluster.run(milliseconds: 3_000)
+        cluster.step(.leave, on: "c")
+        cluster.run(milliseconds: delay)
+        for name in ["b", "e"] { cluster.step(.leave, on: name) }
+        cluster.run(milliseconds: 3_000)
+        #expect(cluster.members("a") == ["a", "d"])
+    }
+
     @Test mutating func aNodeThatLeavesForGoodGivesUpItsVote() {
         stop("a")
         cluster.step(.request(.retire, ticket: 1), on: "b")

@@ -42,9 +42,11 @@ extension ControlPlaneInstance {
 
     /// True if so many nodes have stopped, or are stopping, that no majority will remain.
     var isMajorityStopping: Bool {
+        guard settings.stop.keepsVote else { return false }
         let present = raft.configuration
-        return settings.stop.keepsVote
-            && 2 * present.members.count(where: isStaying) <= present.voters.count
+        // While a voter is replaced, there is one too many, and the leader is about to demote it.
+        return 2 * present.members.count(where: isStaying)
+            <= min(present.voters.count, wantedVoters)
     }
 
     /// Returns true for a node that runs, is not about to stop, and is a voter or a cache node.
