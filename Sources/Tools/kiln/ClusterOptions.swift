@@ -300,7 +300,6 @@ struct ClusterOptions: ParsableArguments {
                 placement ?? .xxh3, splits: try splits, servesStale: withoutQuorum == .serveStale,
                 answersSoftly: outageAnswers != .errors, followMode: follow ?? .on)
             cluster.ring.start(with: try positionFunction)
-            cluster.ring.failsOverFast = true
             cluster.foundingOptions = try foundingOptions
             return cluster
         }

@@ -115,8 +115,8 @@ struct SurvivalOptions: ParsableArguments {
                     "--failover needs a cluster: add --join or --bootstrap-expect")
             }
             node.cluster?.foundingOptions.append(.failover(isFast: failover == .fast))
-            node.cluster?.ring.failsOverFast = failover == .fast
         }
+        node.cluster?.ring.failsOverFast = failover != .patient
         if let backupReserve { node.cluster?.resilience.backupReservePercent = backupReserve }
         node.memoryFile = memoryFile
         node.saveFile = saveTo

@@ -142,7 +142,7 @@ extension ControlPlaneInstance {
         else { return nil }
         // A member that has only stalled may have the last copy of a failed one's items.
         let absent = topology.members.filter {
-            accused.contains($0.id) || !isAlive($0) || failover.isLate($0.id, at: now)
+            accused.contains($0.id) || !isAlive($0.id) || failover.isLate($0.id, at: now)
         }
         guard absent.allSatisfy({ hasWholeBackups($0, topology, besides: absent.map(\.id)) })
         else { return nil }
@@ -160,11 +160,7 @@ extension ControlPlaneInstance {
     {
         guard !topology.ring.backups.isEmpty, topology.owns(owner.id) else { return true }
         return state.backups.counts(of: owner.id).allSatisfy { $0.missing == 0 }
-            && topology.hasReceipts(of: owner.id) { !lost.contains($0.id) && isAlive($0) }
-    }
-
-    private func isAlive(_ member: Member) -> Bool {
-        member.id == id || swim.member(member.id)?.status == .alive
+            && topology.hasReceipts(of: owner.id) { !lost.contains($0.id) && isAlive($0.id) }
     }
 
     /// Returns true if a node was removed early, and may still serve under an older table.

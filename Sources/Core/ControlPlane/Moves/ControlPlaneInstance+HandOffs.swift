@@ -198,7 +198,8 @@ extension ControlPlaneInstance {
         leaderState?.restarts.isRestarting(node, in: state.topology, at: now) == true
     }
 
-    private func isAlive(_ node: NodeID) -> Bool {
+    /// Returns true if gossip does not even suspect a node.
+    func isAlive(_ node: NodeID) -> Bool {
         node == id || swim.member(node)?.status == .alive
     }
 }
