@@ -121,6 +121,17 @@ import Testing
         #expect(place() == .other(bench.place(1)) && bench.host.outages.count == 0)
     }
 
+    @Test func aReadThatWaitedBehindAnEarlyAnswerMisses() throws {
+        bench.forward("set \(key) 0 0 1 noreply\r\nx\r\n", of: client, to: 1)
+        bench.forward("get \(key)\r\n", of: client, to: 1)
+        let sent = bench.requests(1)
+        try #require(sent.count == 2)
+        bench.refuse(1, Bench.Request(identifier: sent[0].identifier, text: ""), .expired)
+        bench.refuse(1, sent[1], .unsettled)
+        #expect(parts(try next(1)).line == "md \(key)")
+        #expect(bench.take(client) == "END\r\n")
+    }
+
     @Test func anOwedDeleteIsRepeatedUntilItIsConfirmed() throws {
         refuseSet()
         bench.open(1)

@@ -89,8 +89,12 @@ struct LoopOutages {
         _ retry: ParkedCommand, _ forwarder: inout Forwarder, _ responder: inout Responder
     ) -> Bool {
         let request = retry.request
-        guard request.failure.isOfChange || request.isBackedUp, responder.isWanted(retry) else {
-            return false
+        guard responder.isWanted(retry) else { return false }
+        guard request.failure.isOfChange || request.isBackedUp else {
+            // The read may have waited behind the very write whose delete is owed.
+            guard mayOwe(keyOf: request) else { return false }
+            responder.fail(request, isKnown: true)
+            return true
         }
         let queue = responder.replies.connections.find(request.connection)
         let hasGivenUp = queue?.pointee.hasGivenUp == true
@@ -120,7 +124,7 @@ struct LoopOutages {
                 return true
             }
         }
-        if isReopening || host.owesDeletes && host.useOutageLedger({ $0.contains(request.hash) }) {
+        if mayOwe(keyOf: request) {
             let link = retry.answer.flatMap {
                 forwarder.findLink(toOwnerOf: $0.key.span.bytes, &responder.effects)
             }
@@ -130,6 +134,13 @@ struct LoopOutages {
             return true
         }
         return false
+    }
+
+    /// Returns true if a delete is owed for a request's key, or for any key if it has several.
+    private func mayOwe(keyOf request: PendingRequest) -> Bool {
+        isReopening
+            || host.owesDeletes
+                && (request.keyCount > 1 || host.useOutageLedger { $0.contains(request.hash) })
     }
 
     /// Answers a write that no node has executed.
