@@ -7,13 +7,13 @@ from collections.abc import Iterator
 
 from faults import Fault
 from violations import Kind, Violation
-from world import World
+from world import LASTING_PREFIX, World
 
 #: The time limit for a node to stop in order, or for a restarted node to serve.
 STEP_SECONDS = 60.0
 #: The time limit for restarted nodes to load a witness.
 LOADING_SECONDS = 10.0
-WITNESS_KEYS = [b"witness-%d" % number for number in range(60)]
+WITNESS_KEYS = [f"{prefix}witness-{number}".encode() for prefix in ("", LASTING_PREFIX) for number in range(30)]
 
 
 def kill_all(world: World, draw: random.Random) -> Iterator[str]:

@@ -20,6 +20,8 @@ _CLONE_NEWTIME = 0x80
 _CPU_GROUPS = Path("/sys/fs/cgroup/cpu")
 #: Room for a log and its snapshot, and quickly full.
 DISK_BYTES = 48 << 20
+#: With server lists these keys are backed up, because a restart of all nodes discards every other item.
+LASTING_PREFIX = "lasting-"
 
 
 def shift_clocks(seconds: int) -> None:
@@ -78,7 +80,8 @@ class World(RecommendedCluster):
         #: The number of restarts in place that succeeded.
         self.restarts_in_place = 0
         # `kiln init` refuses to back up all keys, and writes no near node's folder for clients with a server list.
-        flags = ["--backup", "*"] * backs_up + ["--after-outage", "auto"] * has_server_lists
+        flags = ["--backup", "*" if backs_up else f"{LASTING_PREFIX}*"] * (backs_up or has_server_lists)
+        flags += ["--after-outage", "auto"] * has_server_lists
         super().__init__(count - near, *flags, init=init, threads=threads, memory=memory)
         try:
             for number in self.near:
