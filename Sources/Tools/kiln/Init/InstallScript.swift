@@ -27,7 +27,7 @@ enum InstallScript {
         # Written by `kiln init`. Copies this folder's files to /etc/kiln and starts \(unit).
         set -eu
         cd "$(dirname "$0")"
-        PATH=$PATH:/usr/sbin:/sbin
+        PATH=$PATH:/usr/local/bin:/usr/sbin:/sbin
         unit=\(unit) settings=\(settings) files='\(names.joined(separator: " "))'
         start_options='\(FolderUpdate.startOptions.joined(separator: " "))'
         reload_options='\(FolderUpdate.reloadOptions.joined(separator: " "))'

@@ -30,7 +30,9 @@ struct ScrapeConfiguration {
         if !plan.nearNodes.isEmpty { names += [Self.authority, Self.clientCertificate] }
         let head = [
             "# Written by `kiln init`. Paths are relative to this file.", "global:",
-            "  scrape_interval: 15s", "rule_files: ['/usr/share/kiln/prometheus/*.rules.yml']",
+            "  scrape_interval: 15s", "rule_files:",
+            "  - '/usr/share/kiln/prometheus/*.rules.yml'",
+            "  - '/usr/local/share/kiln/prometheus/*.rules.yml'",
             "scrape_configs:",
         ]
         let copies = try names.map { name throws(InitError) in
