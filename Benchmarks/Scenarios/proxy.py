@@ -43,7 +43,7 @@ def ready_side(port: int, pids: list[int]) -> Side:
 
     wait_until(accepts, f"port {port} accepts connections")
     side = Side([f"127.0.0.1:{port}"], pids)
-    side.store(KEYS)
+    side.store(f"--key-count {KEYS}")
     side.pin()
     return side
 

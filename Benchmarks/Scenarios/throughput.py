@@ -32,7 +32,7 @@ FIXED_COST_SECONDS = 30
 
 def side_of(servers: list[Server]) -> Side:
     side = Side([server.name for server in servers], [server.process.pid for server in servers], HASHING)
-    side.store(KEYS)
+    side.store(f"--key-count {KEYS}")
     side.pin()
     return side
 

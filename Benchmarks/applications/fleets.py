@@ -12,6 +12,7 @@ from blackbox.network import Network
 from blackbox.recommended import RecommendedCluster
 from blackbox.servers import Server
 from blackbox.status import findings
+from blackbox.wire import Connection
 
 SIZE = 3
 PORT = 11211
@@ -158,28 +159,32 @@ class KilnFleet(Fleet):
 class NetworkMemcached(Server):
     """A memcached in the namespace of one of the network's nodes."""
 
-    def __init__(self, network: Network, number: int) -> None:
-        self._namespace = network.names[number]
-        with network.inside():
-            super().__init__("memcached", loopback=network.address(number))
+    def __init__(self, network: Network, number: int, memory: int) -> None:
+        self._network, self._namespace, self._memory = network, network.names[number], memory
+        super().__init__("memcached", loopback=network.address(number))
+
+    def connect(self, timeout: float = 20.0) -> Connection:
+        with self._network.inside():
+            return super().connect(timeout)
 
     def _command(self) -> list[str]:
         return [
             *("ip", "netns", "exec", self._namespace, os.environ.get("MEMCACHED_BINARY", "memcached")),
-            *("-l", self.loopback, "-p", str(PORT), "-U", "0", "-u", "root", "-t", "1", "-m", "64"),
+            *("-l", self.loopback, "-p", str(PORT), "-U", "0", "-u", "root", "-t", "1", "-m", str(self._memory)),
         ]
 
 
 class MemcachedFleet(Fleet):
-    """Independent servers."""
+    """Independent servers with `memory` MiB each."""
 
-    def __init__(self) -> None:
+    def __init__(self, memory: int = 64) -> None:
         super().__init__()
+        self._memory = memory
         self.network = Network(SIZE)
         self._servers: list[Server] = []
         try:
             for number in range(SIZE):
-                self._servers.append(NetworkMemcached(self.network, number))
+                self._servers.append(NetworkMemcached(self.network, number, memory))
         except BaseException:
             self.close()
             raise
@@ -190,7 +195,7 @@ class MemcachedFleet(Fleet):
 
     def restart(self, number: int) -> None:
         self._servers[number].stop()
-        self._servers[number] = NetworkMemcached(self.network, number)
+        self._servers[number] = NetworkMemcached(self.network, number, self._memory)
 
     def await_health(self) -> None:
         """Returns at once: a memcached is ready when it accepts connections."""

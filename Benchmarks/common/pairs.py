@@ -52,9 +52,9 @@ class Side:
             for thread in Path(f"/proc/{pid}/task").iterdir():
                 os.sched_setaffinity(int(thread.name), {cpus()[0]})
 
-    def store(self, keys: int) -> None:
-        """Stores each key once."""
-        words = f"--routing {self.routing} --key-count {keys} --load --clients 4 --requests 4 --warmup 0"
+    def store(self, keys: str) -> None:
+        """Stores once each key that these options of `kiln bench load` describe."""
+        words = f"--routing {self.routing} {keys} --load --clients 4 --requests 4 --warmup 0"
         bench(",".join(self.addresses), words.split())
 
     def run(self, load: str, seconds: float) -> Run:
