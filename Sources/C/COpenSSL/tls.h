@@ -303,20 +303,18 @@ static inline const char *kiln_tls_complaint(const SSL *session) {
 
 /// Decrypts into `bytes`. Returns the number of bytes, 0 if the peer closed the session, -1 if more input is needed,
 /// or -2 on failure.
+///
+/// Clearing the thread's error queue would take a tenth of the time for a short record. An old error makes
+/// `SSL_get_error` report a failure, so that function is asked only once the session is over anyway.
 static inline int kiln_tls_read(SSL *session, void *bytes, int count) {
-    ERR_clear_error();
     int result = SSL_read(session, bytes, count);
     if (result > 0) return result;
-    switch (SSL_get_error(session, result)) {
-    case SSL_ERROR_WANT_READ: return -1;
-    case SSL_ERROR_ZERO_RETURN: return 0;
-    default: return -2;
-    }
+    if (SSL_want_read(session) && BIO_should_read(SSL_get_rbio(session))) return -1;
+    return SSL_get_error(session, result) == SSL_ERROR_ZERO_RETURN ? 0 : -2;
 }
 
 /// Encrypts `count` bytes as one record; 1 on success.
 static inline int kiln_tls_write(SSL *session, const void *bytes, int count) {
-    ERR_clear_error();
     return SSL_write(session, bytes, count) == count;
 }
 

@@ -27,29 +27,31 @@ public final class TLSStream {
     private let context: TLSContext
     private let session: OpaquePointer
     private let pipe: UnsafeMutablePointer<kiln_pipe>
-    private var workspace: TLSWorkspace
+    @exclusivity(unchecked) private var workspace: TLSWorkspace
     /// Encrypted bytes that were received but not yet decrypted, because the caller's buffer was
     /// full.
-    private var unread: [UInt8] = []
+    @exclusivity(unchecked) private var unread: [UInt8] = []
+    /// True if OpenSSL holds decrypted bytes for which the caller's buffer had no room.
+    @exclusivity(unchecked) private var hasPlaintext = false
     /// Encrypted bytes that the socket has not accepted yet.
-    private var unsent: [UInt8] = []
+    @exclusivity(unchecked) private var unsent: [UInt8] = []
     /// The number of buffered bytes that ``takeGrowth()`` has reported so far.
-    private var reportedBytes = 0
+    @exclusivity(unchecked) private var reportedBytes = 0
     /// The number of plaintext bytes whose ciphertext is in ``unsent``.
     ///
     /// They are reported as sent only after `unsent` has drained.
-    private var covered = 0
+    @exclusivity(unchecked) private var covered = 0
     /// True once the handshake is complete.
-    public private(set) var isReady = false
+    @exclusivity(unchecked) public private(set) var isReady = false
     /// True once any data has arrived from the peer.
-    public private(set) var hasReceived = false
+    @exclusivity(unchecked) public private(set) var hasReceived = false
     /// OpenSSL's reason for the session's failure, or an empty string if it has not failed.
     public private(set) var failure = ""
-    private var isOver = false
+    @exclusivity(unchecked) private var isOver = false
     /// True if the peer has closed the session, so that the next `receive` must return 0.
-    private var hasEnded = false
+    @exclusivity(unchecked) private var hasEnded = false
     /// Checks the sizes of a client's handshake messages until the handshake is complete.
-    private var opening: HandshakeSizeCheck?
+    @exclusivity(unchecked) private var opening: HandshakeSizeCheck?
 
     /// Opens a session from `context`, or returns nil if memory runs out.
     ///
@@ -81,7 +83,7 @@ public final class TLSStream {
     /// True if received bytes are buffered and waiting to be read.
     ///
     /// Buffered bytes do not make the socket readable.
-    public var hasUnread: Bool { hasEnded || !unread.isEmpty || kiln_tls_waiting(session) != 0 }
+    public var hasUnread: Bool { hasEnded || hasPlaintext || !unread.isEmpty }
 
     /// True if encrypted bytes are waiting for the socket to become writable.
     public var hasUnsent: Bool { !unsent.isEmpty }
@@ -145,7 +147,7 @@ public final class TLSStream {
             let count = waiting.withUnsafeBytes { decrypt($0, base, room.count, descriptor) }
             if count != -1 || errno != EINTR { return count }
         }
-        let count = recv(descriptor, workspace.input, TLSWorkspace.inputBytes, 0)
+        let count = recv(descriptor, workspace.input, TLSWorkspace.inputBytes(for: room.count), 0)
         guard count > 0 else { return count }
         hasReceived = true
         let input = UnsafeRawBufferPointer(start: workspace.input, count: count)
@@ -172,14 +174,17 @@ public final class TLSStream {
         begin(input)
         var count = 0
         var result: Int32 = 1
+        hasPlaintext = false
         while count < room {
             let part = Int32(clamping: room - count)
             result = kiln_tls_read(session, base + count, part)
             guard result > 0 else { break }
             count += Int(result)
+            // A read returns all of a record, unless it fills the buffer.
+            if count == room { hasPlaintext = kiln_tls_waiting(session) != 0 }
             // Stop once the input is used up, because an empty read costs as much as decrypting a
             // short record.
-            if pipe.pointee.unread == 0 && kiln_tls_waiting(session) == 0 { break }
+            if pipe.pointee.unread == 0 { break }
         }
         if pipe.pointee.unread > 0 {
             unread = Array(

@@ -71,6 +71,17 @@ import Testing
         #expect(ends.server.isBySharedKey == hasKey)
         #expect(ends.sendToServer([4]) == [4])
     }
+
+    /// The reader reads on only while `hasUnread` or the socket says that there is more.
+    @Test(arguments: [1_000, 16 << 10, 32 << 10, 64 << 10, 100_000, 256 << 10])
+    func aLargeValueArrivesWholeInAnyRoom(_ room: Int) throws {
+        let ends = try greeted([key(1)], [key(1)])
+        let value = (0..<100_000).map { UInt8(truncatingIfNeeded: $0 &* 7 >> 3) }
+        let (received, wasLeftInSession) = ends.stream(value, room: room)
+        #expect(received == value)
+        // Links between nodes rely on this, and do not look at `hasUnread`.
+        #expect(room < 64 << 10 || !wasLeftInSession)
+    }
 }
 
 /// A session's two ends, on two sockets that are connected.
@@ -107,8 +118,20 @@ private final class Ends {
         return receive(server, sockets[1])
     }
 
-    private func receive(_ stream: TLSStream, _ socket: Int32) -> [UInt8] {
-        var room = [UInt8](repeating: 0, count: 64)
+    /// Sends bytes from the client, and reads them in pieces as an event loop does.
+    func stream(_ bytes: [UInt8], room: Int) -> (received: [UInt8], wasLeftInSession: Bool) {
+        _ = bytes.withUnsafeBytes { client.send(sockets[0], $0) }
+        var (received, wasLeft) = ([UInt8](), false)
+        var readable = pollfd(fd: sockets[1], events: Int16(POLLIN), revents: 0)
+        while server.hasUnread || poll(&readable, 1, 0) == 1 {
+            received += receive(server, sockets[1], room: room)
+            wasLeft = wasLeft || server.hasUnread
+        }
+        return (received, wasLeft)
+    }
+
+    private func receive(_ stream: TLSStream, _ socket: Int32, room: Int = 64) -> [UInt8] {
+        var room = [UInt8](repeating: 0, count: room)
         let count = room.withUnsafeMutableBytes { stream.receive(socket, into: $0) }
         return Array(room.prefix(max(0, count)))
     }
