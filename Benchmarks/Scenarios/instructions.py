@@ -4,8 +4,8 @@
     Benchmarks/Scenarios/instructions.py --former PROGRAM [--requests 4000]
 
 Times of one build differ by a fifth from run to run; instructions don't. A get is answered by a node that is alone, by one
-that remembers 4,096 flushed prefixes, by one whose items lie in a memory file, from a copy, and through a node that has to
-ask the owner, where both nodes are counted.
+that remembers 4,096 flushed prefixes, by one whose items lie in a memory file, by the member that owns the key, from a copy,
+and through a node that has to ask the owner, where both nodes are counted.
 What the loops execute without requests in the same time is taken off.
 """
 
@@ -141,6 +141,14 @@ def forwarded(counted: Counted, requests: int) -> float:
         return per_request(counted, cluster.nodes, requests, reader(cluster.nodes[0], keys))
 
 
+def owned(counted: Counted, requests: int) -> float:
+    """A get that a hashing client sends to the member that owns its key."""
+    with Cluster([1, 1, 1], "--client-hash", "crc32-mod-3") as cluster:
+        owners = cluster.owners([f"key{number}" for number in range(5 * KEYS)])
+        keys = [key for key, owner in owners.items() if owner == 1][:KEYS]
+        return per_request(counted, [cluster.nodes[1]], requests, reader(cluster.nodes[1], keys))
+
+
 def copied(counted: Counted, requests: int) -> float:
     """A get that a node answers from its copy of another node's key."""
     with Cluster([1, 1]) as cluster:
@@ -162,6 +170,8 @@ def cases(counted: Counted, requests: int, directory: Path, *, all_of_them: bool
         progress(f"alone {figures['alone']:.0f}")
         figures["forwarded"] = forwarded(counted, requests)
         progress(f"forwarded {figures['forwarded']:.0f}")
+        figures["owned"] = owned(counted, requests)
+        progress(f"owned {figures['owned']:.0f}")
         figures["copied"] = copied(counted, requests)
         progress(f"copied {figures['copied']:.0f}")
         if all_of_them:
@@ -189,6 +199,7 @@ def main() -> None:
     conclude("instructions", options, {"former": former, "ours": ours}, [
         at_most("a get of a node alone, by the former build's", ours["alone"] / former["alone"], 1.005),
         at_most("a forwarded get on both nodes, by the former build's", ours["forwarded"] / former["forwarded"], 1.01),
+        at_most("a member's own key, by the former build's", ours["owned"] / former["owned"], 1.01),
         at_most("a read from a copy, by the former build's", ours["copied"] / former["copied"], 1.01),
         at_most("4,096 flushed prefixes, by none", ours["prefixes"] / ours["alone"], 1.10),
         at_most("items in a memory file, by none", ours["memory file"] / ours["alone"], 1.02),
