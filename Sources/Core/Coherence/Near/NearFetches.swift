@@ -70,8 +70,6 @@ public struct NearFetches: Sendable {
     private var credit = -Self.credits.lowerBound
     /// The keys whose owners may still list this node, with the slots of those owners' leases.
     private var dropped: [(hash: UInt64, cell: Int32)] = []
-    /// The pace at which new copies replace others.
-    public var turnover = Turnover()
     /// The numbers of events since the node started.
     public private(set) var statistics = Statistics()
 

@@ -112,11 +112,11 @@ struct NearKeeper {
             !large.contains(hash)
         else { return }
         let hits = exchange(&self.hits, with: 0)
-        let (earlier, required) = near.useFetches { fetches in
+        let earlier = near.useFetches { fetches in
             fetches.noteHits(hits)
-            return (fetches.noteMiss(hash), fetches.turnover.requiredReads)
+            return fetches.noteMiss(hash)
         }
-        guard earlier >= required || isKnown || isHot, read.bringsValue,
+        guard earlier >= 1 || isKnown || isHot, read.bringsValue,
             link.pointee.note?.fetches.count ?? 0 < NearNote.limit,
             let session = leases?.openSession(cell, at: now)
         else { return }
@@ -182,9 +182,7 @@ struct NearKeeper {
             copy.expiry = region.time(at: pending.expiry(of: grant))
             region.withPart(of: grant.hash) { part in
                 guard !region.isClosed else { return }
-                let evictions = part.evictions
                 isKept = part.publish(copy, key: pending.fetch.key.span.bytes, value: value.bytes)
-                fetches.turnover.noteReplaced(Int(part.evictions - evictions))
                 fetches.dropEvicted(from: &part)
             }
         }
@@ -282,17 +280,14 @@ struct NearKeeper {
             near.forEachRegion { reads &+= $0.reportedReads }
             fetches.noteHits(reads > before ? reads - before : 0)
             let isShedding = fetches.isShedding
-            var copies = 0
             near.forEachRegion { region in
                 region.forEachPart { part in
                     part.sweep(steps: Self.sweepSteps, isShedding: isShedding) {
                         !region.serves($0, under: leases, at: now)
                     }
                     fetches.dropEvicted(from: &part)
-                    copies += part.count
                 }
             }
-            fetches.turnover.review(copies: copies, at: now)
             let dropped = fetches.takeDropped(isHeld: near.holds)
             return cells.enumerated().flatMap { member, cell -> [(member: Int, NearRelease)] in
                 guard let cell, let hashes = dropped[cell],
