@@ -45,8 +45,8 @@ extension ControlPlaneInstance {
         guard settings.stop.keepsVote else { return false }
         let present = raft.configuration
         // While a voter is replaced, there is one too many, and the leader is about to demote it.
-        return 2 * present.members.count(where: isStaying)
-            <= min(present.voters.count, wantedVoters)
+        let surplus = present.voters.count > wantedVoters ? 1 : 0
+        return 2 * present.members.count(where: isStaying) <= present.voters.count - surplus
     }
 
     /// Returns true for a node that runs, is not about to stop, and is a voter or a cache node.
