@@ -48,7 +48,7 @@ public final class TLSStream {
     /// OpenSSL's reason for the session's failure, or an empty string if it has not failed.
     public private(set) var failure = ""
     @exclusivity(unchecked) private var isOver = false
-    /// True if the peer has closed the session, so that the next `receive` must return 0.
+    /// True if the session has closed or failed behind the last bytes, which `receive` must report.
     @exclusivity(unchecked) private var hasEnded = false
     /// Checks the sizes of a client's handshake messages until the handshake is complete.
     @exclusivity(unchecked) private var opening: HandshakeSizeCheck?
@@ -194,7 +194,7 @@ public final class TLSStream {
         if result == -2 { recordFailure() }
         guard flush(descriptor, plain: 0) else { return -1 }
         if count > 0 {
-            hasEnded = result == 0
+            hasEnded = result == 0 || isOver
             return count
         }
         switch result {

@@ -72,6 +72,15 @@ import Testing
         #expect(ends.sendToServer([4]) == [4])
     }
 
+    @Test func aFailureBehindAGoodRecordIsReportedWithoutMoreInput() throws {
+        let ends = try greeted([key(1)], [key(1)])
+        let good = try #require(ends.client.encrypt([1, 2, 3]))
+        var bad = try #require(ends.client.encrypt([4]))
+        bad[bad.count - 1] ^= 1
+        #expect(ends.deliverToServer(good + bad) == [1, 2, 3] && ends.server.hasUnread)
+        #expect(ends.deliverToServer([]).isEmpty && !ends.server.failure.isEmpty)
+    }
+
     /// The reader reads on only while `hasUnread` or the socket says that there is more.
     @Test(arguments: [1_000, 16 << 10, 32 << 10, 64 << 10, 100_000, 256 << 10])
     func aLargeValueArrivesWholeInAnyRoom(_ room: Int) throws {
@@ -115,6 +124,12 @@ private final class Ends {
     /// Sends bytes from the client; returns those that arrive at the server.
     func sendToServer(_ bytes: [UInt8]) -> [UInt8] {
         _ = bytes.withUnsafeBytes { client.send(sockets[0], $0) }
+        return receive(server, sockets[1])
+    }
+
+    /// Writes records to the client's socket; returns the bytes that the server decrypts.
+    func deliverToServer(_ records: [UInt8]) -> [UInt8] {
+        #expect(write(sockets[0], records, records.count) == records.count)
         return receive(server, sockets[1])
     }
 
