@@ -11,6 +11,7 @@ ROOT = Path(__file__).resolve().parents[2]
 sys.path[:0] = [str(ROOT / "Benchmarks"), str(ROOT / "Tests/Support")]
 
 from applications.fleets import ADDRESSES, SIZE, MemcachedFleet  # noqa: E402
+from blackbox.faults import await_balance  # noqa: E402
 from blackbox.network import Network, reason_to_skip  # noqa: E402
 from blackbox.recommended import RecommendedCluster  # noqa: E402
 from common.page import show_table, write_page  # noqa: E402
@@ -50,6 +51,7 @@ ROWS = (
 def start_kiln(stack: ExitStack) -> Side:
     cluster = RecommendedCluster(SIZE, backups=["session:*"], threads=1, memory=MEMORY_MIB)
     stack.callback(cluster.stop)
+    await_balance(cluster)
     near = cluster.add_near_node()
     return Side([near.name], [node.process.pid for node in (near, *cluster.nodes)])
 
@@ -100,7 +102,8 @@ def main() -> None:
         nothing here; [the benchmark of pages](pages.md) has a delay.""",
         """Latency is the median on one connection. CPU time is that of all servers for one request, with the near node.
         The loads without a copy read 1,000,000 uniform keys with 100-byte values, and the large values fill 300 MB. The
-        near node keeps some of those too, and the figures include the cost and the gain.""",
+        near node keeps some of those too, and the figures include the cost and the gain. Kiln's steps from node to
+        node stay on one CPU, so they wait for each other but never for a sleeping CPU.""",
         method(options.pairs, options.seconds),
     ]
     write_page(options, "What does one request cost in the recommended set-up?", blocks)

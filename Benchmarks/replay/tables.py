@@ -73,7 +73,8 @@ def cost_blocks(results: Mapping[Load, Result]) -> list[str]:
         near nodes and the servers. It includes their background work, which weighs more at a lower page rate. It leaves
         out the relay, in which the kernel also does most of its work for arriving packets.""",
         show_table(["pages of", "reads from copies", *sides("reads, ms", "writes, ms", "connections, ms")], parts),
-        "These times are means. Those of connections are for opening and closing them.",
+        """These times are means. Those of connections are for opening and closing them. Applications that connect anew
+        for each page pay memcached a round trip for each server, so Kiln gains less with lasting connections.""",
     ]
 
 
