@@ -10,9 +10,9 @@ The clusters of three come from `kiln init`, and their clients use a near node.
 
 import argparse
 import itertools
-import os
 import subprocess
 import sys
+import tempfile
 import threading
 import time
 from collections.abc import Iterator, Sequence
@@ -29,10 +29,13 @@ from blackbox.cluster import Cluster, Node
 from blackbox.pausing import pause, resume
 from blackbox.waiting import wait_until
 from common.report import cluster_arguments, progress
+from common.servers import free_port
 from common.targets import Verdict, at_most, conclude, holds
 
 SESSIONS, PAGES = ([b"%b:%d" % (kind, number) for number in range(1_000)] for kind in (b"session", b"page"))
 STALL_SECONDS, STALL_INTERVAL_SECONDS, IDLE_SECONDS = 0.8, 5.0, 30.0
+#: The limit of `--bootstrap-expect`.
+MOST_FOUNDERS = 64
 
 
 @dataclass
@@ -111,33 +114,70 @@ def overload(options: argparse.Namespace) -> list[Verdict]:
 
 
 def idle_percent(nodes: Sequence[Node]) -> float:
-    """Returns the share of a core that the busiest of the nodes takes."""
-    time.sleep(IDLE_SECONDS / 3)
+    """Returns the share of a core that the busiest follower takes, once the cluster has stopped changing."""
+
+    def state() -> tuple[int, str]:
+        report = nodes[0].verb("members")
+        return report["epoch"], report["leader"]
+
+    def is_steady() -> bool:
+        earlier = state()
+        time.sleep(IDLE_SECONDS / 2)
+        return state() == earlier
+
+    wait_until(is_steady, "the table and the leader stay the same", 120)
+    epoch, leader = state()
     before = [node.cpu_seconds() for node in nodes]
     time.sleep(IDLE_SECONDS)
-    return 100 * max(node.cpu_seconds() - first for node, first in zip(nodes, before, strict=True)) / IDLE_SECONDS
+    shares = [100 * (node.cpu_seconds() - first) / IDLE_SECONDS for node, first in zip(nodes, before, strict=True)]
+    if state() != (epoch, leader):
+        sys.exit("the cluster changed while it should have been idle; is the machine busy?")
+    leading = shares.pop(int(leader[1:]))
+    progress(f"the leader of {len(nodes)} takes {leading:.1f} % of a core")
+    return max(shares)
+
+
+def start_owners(count: int, stack: ExitStack) -> list[Node]:
+    """Starts a large cluster with rebalancing paused, because moving keys among so many saturates a small machine.
+
+    Every member asks the witnesses for its short lease all the same.
+    """
+    directory, seed = stack.enter_context(tempfile.TemporaryDirectory()), f"127.0.0.1:{free_port()}"
+    nodes: list[Node] = []
+
+    def add(*flags: str) -> None:
+        name = f"n{len(nodes)}"
+        own = ("--node-name", name, "--data-dir", f"{directory}/{name}")
+        peer = "127.0.0.1:0" if nodes else seed
+        nodes.append(Node("-t", "1", "-m", "16", *own, "--peer-listen", peer, "--join", seed, *flags))
+        stack.callback(nodes[-1].stop)
+        stack.callback(nodes[-1].kill)
+
+    def are_members() -> bool:
+        return sum(member["in_ring"] for member in nodes[0].verb("members")["members"]) == len(nodes)
+
+    for _ in range(min(count, MOST_FOUNDERS)):
+        add("--bootstrap-expect", str(min(count, MOST_FOUNDERS)))
+    wait_until(are_members, "the founders are members", 120)
+    wait_until(lambda: nodes[0].verb("failover")["in_force"] == "fast", "the failover is fast", 120)
+    nodes[0].verb("rebalance pause")
+    while len(nodes) < count:
+        add()
+        wait_until(are_members, f"{len(nodes)} nodes are members", 120)
+    return nodes
 
 
 def idle(options: argparse.Namespace) -> list[Verdict]:
     with start("fast") as trio:
-        follower = idle_percent([trio.nodes[(trio.leader() + 1) % 3]])
-    with Cluster([1] * 5) as cluster, ExitStack() as owners:
-        first = cluster.nodes[0]
-        flags = ["-t", "1", "-m", "16", "--peer-listen", "127.0.0.1:0", "--join", first.peer]
-        # A real witness does not compete with the owners for its cores.
-        for thread in itertools.chain(*(Path(f"/proc/{node.process.pid}/task").iterdir() for node in cluster.nodes)):
-            os.setpriority(os.PRIO_PROCESS, int(thread.name), -15)
-        for number in range(5, options.owners):
-            owners.callback(Node(*flags, "--node-name", f"n{number}").kill)
-        cluster.await_ring(options.owners)
-        wait_until(lambda: first.verb("failover")["in_force"] == "fast", "the failover is fast")
-        leader = cluster.nodes[cluster.leader()]
-        witness = idle_percent([node for node in cluster.nodes if node is not leader])
-        is_fast = first.verb("failover")["in_force"] == "fast"
+        follower = idle_percent(trio.nodes)
+    with ExitStack() as stack:
+        owners = start_owners(options.owners, stack)
+        witness = idle_percent(owners)
+        report = owners[0].verb("failover")
     return [
         at_most("idle: % of a core, follower of three", follower, 1),
         at_most(f"idle: % of a core, witness of {options.owners} owners", witness, 5),
-        holds("idle: the failover is still fast", is_fast),
+        holds("idle: only the pause keeps the failover patient", report["reason"] == "rebalancing is paused"),
     ]
 
 
