@@ -14,10 +14,11 @@ import time
 
 from record import REPOSITORY, BenchmarkFailed, add_options, choose_programs, output_of, record
 
-#: The command for each page of Benchmarks/Results. The options keep the whole run to about 30 minutes on two cores.
+#: The command for each page of Benchmarks/Results. The options keep the whole run to about 40 minutes on two cores.
 PAGES = {
+    "pages": "Benchmarks/Scenarios/pages.py",
+    "recommended": "Benchmarks/Scenarios/recommended.py",
     "throughput": "Benchmarks/Scenarios/throughput.py",
-    "proxy": "Benchmarks/Scenarios/proxy.py",
     "pool": "Benchmarks/Scenarios/pool.py --rounds 5 --seconds 2",
     "side_by_side": "Benchmarks/Peers/side_by_side.py --rounds 5 --seconds 1",
     "large_values": "Benchmarks/Peers/large_values.py --pairs 3 --seconds 0.5",

@@ -14,7 +14,7 @@ sys.path.append(str(BENCHMARKS))
 import figures  # noqa: E402
 from common.plot import bar_chart  # noqa: E402
 
-MAX_PAGES = 15
+MAX_PAGES = 16
 
 
 def linked_results(page: Path) -> set[str]:
