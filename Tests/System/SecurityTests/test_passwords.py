@@ -119,8 +119,9 @@ def test_a_wrong_password_and_an_unknown_user_look_alike(guarded: Server, timing
             assert connection.set(b"x", login) == REFUSED
             return time.clock_gettime(clock) - start
 
+    # Each password is new, because a repeated one is refused without a hash.
+    times = [[seconds(b"%b no-%d" % (user, number)) for user in (b"eve", b"bob", b"nobody")] for number in range(10)]
     # The least is what a busy machine adds nothing to.
-    times = [[seconds(login) for login in (b"eve two", b"bob two", b"nobody two")] for _ in range(10)]
     least = [min(column) for column in zip(*times, strict=True)]
     assert max(least) < 1.6 * min(least)
 
