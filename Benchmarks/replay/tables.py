@@ -74,7 +74,7 @@ def cost_blocks(results: Mapping[Load, Result]) -> list[str]:
         out the relay, in which the kernel also does most of its work for arriving packets.""",
         show_table(["pages of", "reads from copies", *sides("reads, ms", "writes, ms", "connections, ms")], parts),
         """These times are means. Those of connections are for opening and closing them. Applications that connect anew
-        for each page pay memcached a round trip for each server, so Kiln gains less with lasting connections.""",
+        for each page pay memcached a round trip for each server, so Kiln gains less with persistent ones.""",
     ]
 
 

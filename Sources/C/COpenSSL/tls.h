@@ -304,8 +304,8 @@ static inline const char *kiln_tls_complaint(const SSL *session) {
 /// Decrypts into `bytes`. Returns the number of bytes, 0 if the peer closed the session, -1 if more input is needed,
 /// or -2 on failure.
 ///
-/// Clearing the thread's error queue would take a tenth of the time for a short record. An old error makes
-/// `SSL_get_error` report a failure, so that function is asked only once the session is over anyway.
+/// The thread's error queue is not cleared first, because that is slow. An old error makes `SSL_get_error` report a
+/// failure, so that function is called only when the session has ended or failed.
 static inline int kiln_tls_read(SSL *session, void *bytes, int count) {
     int result = SSL_read(session, bytes, count);
     if (result > 0) return result;
