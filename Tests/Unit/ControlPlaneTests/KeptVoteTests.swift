@@ -60,15 +60,22 @@ import Testing
     }
 
     /// The two nodes that stay are a majority of three voters, though not of the interim four.
-    @Test(arguments: 0..<12)
-    mutating func nodesThatStopWhileAVoterIsReplacedLeaveTheTable(delay: Int) throws {
-        for name in ["d", "e"] { try cluster.start(name, .join(["a:21211"])) }
-        cluster.run(milliseconds: 3_000)
+    @Test mutating func aStoppingLeaderGoesOnDrainingWhileAVoterIsReplaced() throws {
+        cluster = TestNodes()
+        cluster.settings.stop.keepsVote = true
+        cluster.settings.movesItems = true
+        try cluster.start("a", .found(RingSettings()))
+        for name in ["b", "c", "d", "e"] {
+            try cluster.start(name, .join(["a:21211"]))
+            cluster.run(milliseconds: 2_000)
+        }
+        try #require(cluster.leader == "a" && voters(at: "a") == names)
+        for name in ["a", "e"] { cluster.step(.leave, on: name) }
+        cluster.run(milliseconds: 100)
         cluster.step(.leave, on: "c")
-        cluster.run(milliseconds: delay)
-        for name in ["b", "e"] { cluster.step(.leave, on: name) }
-        cluster.run(milliseconds: 3_000)
-        #expect(cluster.members("a") == ["a", "d"])
+        cluster.run(milliseconds: 500)
+        #expect(voters(at: "a") == ["a", "b", "d"])
+        #expect(!cluster["a"].hasLeft)
     }
 
     @Test mutating func aNodeThatLeavesForGoodGivesUpItsVote() {

@@ -123,11 +123,10 @@ import Testing
 
     @Test func aReadThatWaitedBehindAnEarlyAnswerMisses() throws {
         bench.forward("set \(key) 0 0 1 noreply\r\nx\r\n", of: client, to: 1)
-        bench.forward("get \(key)\r\n", of: client, to: 1)
-        let sent = bench.requests(1)
-        try #require(sent.count == 2)
-        bench.refuse(1, Bench.Request(identifier: sent[0].identifier, text: ""), .expired)
-        bench.refuse(1, sent[1], .unsettled)
+        // A read for this node is parked, as is one that was deferred while its key moved away.
+        bench.forward("get \(key)\r\n", of: client, to: 0)
+        let write = try next(1)
+        bench.refuse(1, Bench.Request(identifier: write.identifier, text: ""), .expired)
         #expect(parts(try next(1)).line == "md \(key)")
         #expect(bench.take(client) == "END\r\n")
     }
