@@ -90,6 +90,9 @@ def test_switching_the_timing_under_load_loses_nothing(recommended):
 
 def proxy_links(cluster, stack):
     """Puts a TCP proxy in front of each node's peer port, and returns once all of them are in use."""
+    # A node that reconnects last could be removed early, and would then get the patient failover for ten minutes.
+    cluster.nodes[0].verb("failover patient")
+    await_timing(cluster, "patient")
     used = set()
     for number, node in enumerate(cluster.nodes):
         peer = SimpleNamespace(address=(node.address[0], node.peer_port))
@@ -104,6 +107,7 @@ def proxy_links(cluster, stack):
     cluster.network.block_datagrams()
     wait_until(lambda: len(used) == 3, "every proxy is in use")
     cluster.await_ring(3)
+    cluster.nodes[0].verb("failover fast")
 
 
 @pytest.mark.timed
