@@ -257,7 +257,8 @@ struct ClusterOptions: ParsableArguments {
         help: ArgumentHelp(
             "How long a stopping node may spend handing its items to other nodes; 0"
                 + " skips the hand-off, or allows 1 s if files keep the items. If unset under"
-                + " systemd, the node goes on while items move. (default: 10)", valueName: "seconds"
+                + " systemd, the hand-off continues while items still move. (default: 10)",
+            valueName: "seconds"
         ))
     var drainTimeout: Int?
 

@@ -21,7 +21,7 @@ struct ServeCommand: ParsableCommand {
     @OptionGroup(title: "Network") var network: NetworkOptions
     @OptionGroup(title: "Security") var security: SecurityOptions
     @OptionGroup(title: "Limits") var limits: LimitOptions
-    @OptionGroup(title: "Warm restarts") var survival: SurvivalOptions
+    @OptionGroup(title: "Restarts, failures and flash") var survival: SurvivalOptions
     @OptionGroup(title: "Client commands") var permissions: PermissionOptions
     @OptionGroup(title: "Hot keys") var hotKeys: HotKeyOptions
     @OptionGroup(title: "Missing keys") var fills: FillOptions
