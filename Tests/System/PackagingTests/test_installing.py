@@ -45,6 +45,19 @@ def test_a_script_can_stand_for_the_executable(tmp_path: Path) -> None:
     assert (tmp_path / "root/usr/bin/kiln").read_text() == script.read_text()
 
 
+def test_a_user_installs_into_a_folder_of_their_own_under_systemd(standalone: Path, tmp_path: Path) -> None:
+    # The namespace's user could still write the real /etc/passwd, so a script plays the refusal.
+    (tmp_path / "systemd-sysusers").write_text("#!/bin/sh\necho Permission denied >&2\nexit 1\n")
+    (tmp_path / "systemd-sysusers").chmod(0o755)
+    places = {"PREFIX": str(tmp_path / "local"), "SYSCONFDIR": str(tmp_path / "etc"), "DESTDIR": ""}
+    environment = {**os.environ, "KILN_BINARY": str(standalone), "PATH": f"{tmp_path}:{os.environ['PATH']}", **places}
+    script = 'mount -t tmpfs tmpfs /run && mkdir -p /run/systemd/system && unshare --map-user=1000 --map-group=1000 "$0"'
+    command = ["unshare", "--map-root-user", "--mount", "sh", "-c", script, REPOSITORY / "scripts/install"]
+    done = subprocess.run(command, env=environment, capture_output=True, text=True, check=False, timeout=60)
+    assert done.returncode == 0 and "only root can create the user kiln" in done.stderr, done.stderr
+    assert (tmp_path / "local/bin/kiln").is_file() and (tmp_path / "etc/kiln/kiln.conf").is_file()
+
+
 def test_programs_in_c_can_use_the_library(prefix: Path, tmp_path: Path) -> None:
     """The guide's example, built as pkg-config says, where there is no node."""
     guide = (REPOSITORY / "docs/using/near-clients.md").read_text()
