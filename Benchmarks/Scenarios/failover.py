@@ -7,6 +7,7 @@ Then one cluster's nodes stall in turn for 0.4 s, while a client reads the other
 items, half of them sessions, pauses for 3 s.
 """
 
+import argparse
 import itertools
 import math
 import random
@@ -25,7 +26,8 @@ from blackbox.cluster import Node
 from blackbox.pausing import pause, resume
 from blackbox.recommended import RecommendedCluster
 from blackbox.waiting import wait_until
-from common.report import cluster_arguments, progress, table
+from common.page import show_table, write_page
+from common.report import cluster_arguments, progress
 from common.targets import at_most, conclude, holds
 
 STALL_SECONDS, PAUSE_SECONDS = 0.4, 3.0
@@ -149,6 +151,16 @@ def wake(timing: str, items: int) -> float:
             return time.monotonic() - woke
 
 
+def method(options: argparse.Namespace) -> str:
+    return f"""Each row has {options.faults} faults under the {options.timing} failover, and every other one hits the
+        leader. A node gets `kill -9`, is paused with SIGSTOP, or is cut off from the network. Each fault has a new
+        cluster of three from `kiln init`, with TLS, logins, backups of sessions and a near node. Three clients of the
+        near node increment a session, store a page and delete a key, all owned by the lost node. The time runs from
+        the fault until the next owner has incremented the session. The run fails if a count is wrong or a client gets
+        an error. The network adds no delay.
+        [Some failovers take longer](../../docs/using/outages.md#the-fast-failover)."""
+
+
 def main() -> None:
     """Measures, prints the times, and exits with 1 if a target of the fast failover is missed."""
     parser = cluster_arguments(__doc__)
@@ -169,7 +181,8 @@ def main() -> None:
         usual, most = times[len(times) // 2], times[math.ceil(0.95 * len(times)) - 1]
         results[fault] = {"median": usual, "95 %": most, "all": times[-1], "longest command": max(waits)}
     rows = [[fault, *(f"{seconds:.2f}" for seconds in found.values())] for fault, found in results.items()]
-    table(["seconds until a write is served", "median", "95 %", "all", "longest command"], rows)
+    table = show_table(["seconds until a write is served", "median", "95 %", "all", "longest command"], rows)
+    write_page(options, "How soon do writes work again after a node is lost?", [table, method(options)])
     limits = {"95 %": 0.7, "all": 0.9, "longest command": 0.9} if options.timing == "fast" else {}
     verdicts = [at_most(f"{fault}: {name}", results[fault][name], limits[name]) for fault in results for name in limits]
     if options.stalls:
