@@ -14,7 +14,7 @@ import time
 
 from record import REPOSITORY, BenchmarkFailed, add_options, choose_programs, output_of, record
 
-#: The command for each page of Benchmarks/Results. The options keep the whole run to about 40 minutes on two cores.
+#: The command for each page of Benchmarks/Results. The options keep the whole run to under an hour on two cores.
 PAGES = {
     "pages": "Benchmarks/Scenarios/pages.py",
     "recommended": "Benchmarks/Scenarios/recommended.py",
@@ -23,8 +23,11 @@ PAGES = {
     "side_by_side": "Benchmarks/Peers/side_by_side.py --rounds 5 --seconds 1",
     "large_values": "Benchmarks/Peers/large_values.py --pairs 3 --seconds 0.5",
     "near_share": "Benchmarks/Scenarios/near_share.py",
+    "failover": "Benchmarks/Scenarios/failover.py --faults 20 --stalls 0 --items",
+    # memcached's stale values vary widely between crashes.
+    "django": "scripts/apps django --rounds 10 --jobs 3",
+    # This one comes last, because it leaves the machine loaded.
     "fleet": "Benchmarks/Scenarios/fleet.py",
-    "django": "scripts/apps django",
 }
 RECORDED, MISSED, FAILED = range(3)
 OUTCOMES = {RECORDED: "recorded", MISSED: "recorded; missed a target", FAILED: "FAILED; not recorded"}
