@@ -8,6 +8,7 @@ from contextlib import ExitStack, suppress
 
 from blackbox.cluster import Cluster, run_kiln
 from blackbox.guests import PASSWORD, PATIENCE_SECONDS, Guest, SecureCluster, store, write_secret
+from blackbox.pausing import pause, resume
 from blackbox.restarting import restart
 from blackbox.status import await_finding, findings
 from blackbox.waiting import wait_until
@@ -141,13 +142,13 @@ def test_an_owner_skips_the_handshakes_of_clients_that_have_gone(tmp_path):
         owner, hello = cluster.nodes[0], ssl.MemoryBIO()
         with suppress(ssl.SSLWantReadError):
             cluster.authority.context().wrap_bio(ssl.MemoryBIO(), hello, server_hostname="127.0.0.1").do_handshake()
-        owner.process.send_signal(signal.SIGSTOP)
+        pause(owner.process)
         try:
             client = socket.create_connection(owner.address, PATIENCE_SECONDS)
             client.sendall(hello.read())
             client.shutdown(socket.SHUT_WR)
         finally:
-            owner.process.send_signal(signal.SIGCONT)
+            resume(owner.process)
         with client, suppress(ConnectionResetError):
             assert client.recv(1) == b""
 
@@ -165,10 +166,10 @@ def test_a_throttled_near_node_is_banned_alone_and_gets_copies_again():
             store(owner, keys[0], b"new")
             with owner.connect() as writer:
                 for key in keys[1:-1]:
-                    slow.process.send_signal(signal.SIGSTOP)
+                    pause(slow.process)
                     writer.send(b"delete %b\r\n" % key.encode())
                     time.sleep(0.08)
-                    slow.process.send_signal(signal.SIGCONT)
+                    resume(slow.process)
                     writer.read_line()
                     time.sleep(0.02)
             time.sleep(1.5)

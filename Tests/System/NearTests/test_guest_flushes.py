@@ -1,7 +1,6 @@
 """A flush of a prefix costs near nodes only the copies with that prefix."""
 
 import os
-import signal
 import sys
 from contextlib import ExitStack
 
@@ -9,6 +8,7 @@ import pytest
 
 from blackbox.cluster import Cluster
 from blackbox.guests import PATIENCE_SECONDS, Guest, SecureCluster, key_of_each_owner
+from blackbox.pausing import pause
 from blackbox.waiting import wait_until
 
 
@@ -33,7 +33,7 @@ def test_a_flush_spares_other_applications_and_other_prefixes(tmp_path):
 def test_a_flush_outwaits_a_stopped_near_node():
     with Cluster([1]) as cluster, Guest(cluster.nodes[0].name) as guest:
         guest.hold(guest, "blog:1", b"1")
-        guest.process.send_signal(signal.SIGSTOP)
+        pause(guest.process)
         cluster.nodes[0].verb("flush blog:*")
         assert guest.copy("blog:1") is None
 

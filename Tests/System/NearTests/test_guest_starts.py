@@ -1,7 +1,6 @@
 """A near node finds the right cluster without help, and answers at once while it has none."""
 
 import shutil
-import signal
 import socket
 from contextlib import ExitStack
 
@@ -9,6 +8,7 @@ from blackbox.certificates import Authority
 from blackbox.cluster import Cluster, run_kiln
 from blackbox.guests import PASSWORD, PATIENCE_SECONDS, Guest, SecureCluster, store, write_secret
 from blackbox.near import NearMember, accepts
+from blackbox.pausing import pause, resume
 from blackbox.waiting import wait_until
 from blackbox.wire import Connection
 
@@ -86,15 +86,15 @@ def test_it_uses_the_cluster_that_most_servers_name_and_stays_with_it(owner, tmp
     with Cluster([1, 1]) as production, ExitStack() as stack:
         servers = ",".join(node.name for node in (owner, *production.nodes))
 
-        def signal_production(number):
+        def for_production(action):
             for node in production.nodes:
-                node.process.send_signal(number)
+                action(node.process)
 
         def uses_production(guest):
             store(production.nodes[0], "which", b"production")
             return guest.get("which") == b"production"
 
-        stack.callback(signal_production, signal.SIGCONT)
+        stack.callback(for_production, resume)
         file.parent.mkdir()
         file.write_bytes(b"\xff" * 40)
         running = stack.enter_context(Guest(servers, *state))
@@ -104,7 +104,7 @@ def test_it_uses_the_cluster_that_most_servers_name_and_stays_with_it(owner, tmp
         running.await_log("lists a node of another cluster")
         wait_until(lambda: file.read_bytes() != b"\xff" * 40, "the file is replaced", PATIENCE_SECONDS)
 
-        signal_production(signal.SIGSTOP)
+        for_production(pause)
         rebooted = stack.enter_context(Guest(servers, *state, waits=False))
         # This machine has no way to know better.
         new = stack.enter_context(Guest(servers))
@@ -113,7 +113,7 @@ def test_it_uses_the_cluster_that_most_servers_name_and_stays_with_it(owner, tmp
         wait_until(lambda: accepts(rebooted.path), "the socket opens", PATIENCE_SECONDS)
         assert rebooted.get("which") is None
 
-        signal_production(signal.SIGCONT)
+        for_production(resume)
         for guest in (new, rebooted, running):
             wait_until(lambda g=guest: uses_production(g), guest.log, PATIENCE_SECONDS)
         assert "restarting" in new.log() and "restarting" not in running.log() + rebooted.log()
