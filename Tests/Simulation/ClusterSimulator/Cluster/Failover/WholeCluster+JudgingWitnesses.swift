@@ -16,12 +16,21 @@ struct WitnessLedger {
         let leaps: Int
     }
 
-    /// The latest list under which each node has asked.
-    var lists: [NodeID: UInt64] = [:]
+    /// The latest list under which each process has asked, by node and boot ID.
+    var lists: [NodeID: [UInt64: UInt64]] = [:]
     /// The latest grant, by witness and owner.
     var grants: [[NodeID]: Grant] = [:]
     /// The latest removal that each witness has confirmed.
     var confirmed: [NodeID: Witnesses.EarlyRemoval] = [:]
+
+    /// Returns true if a table has a process of `node` that has asked under the table's witnesses.
+    ///
+    /// A later process may ask under an older list, and restarted nodes apply old tables again.
+    func hasAsked(_ node: NodeID, under table: Topology) -> Bool {
+        lists[node, default: [:]].contains { bootID, epoch in
+            table.lists(node, bootID: bootID) && epoch >= table.witnesses.since
+        }
+    }
 }
 
 extension WholeCluster {
@@ -34,7 +43,7 @@ extension WholeCluster {
     {
         switch message.body {
         case .witnessRequest(let request):
-            witnesses.lists[node.id] = request.listEpoch
+            witnesses.lists[node.id, default: [:]][message.bootID] = request.listEpoch
             guard oldestEpoch(of: node) < request.listEpoch else { return }
             throw Finding(
                 "an owner obeys a list that all its loops have",
@@ -68,14 +77,15 @@ extension WholeCluster {
 
     private func judgeAccusations(in testimony: Testimony, of witness: ClusterNode) throws(Finding)
     {
-        guard let list = topologies[testimony.epoch]?.witnesses,
+        guard let table = topologies[testimony.epoch],
             let accused = testimony.accused.first(where: {
-                $0 != witness.id && witnesses.lists[$0, default: 0] < list.since
+                $0 != witness.id && !witnesses.hasAsked($0, under: table)
             })
         else { return }
         throw Finding(
             "the accused obeys the list",
-            "\(witness.name) accuses \(accused), which has not asked since epoch \(list.since)")
+            "\(witness.name) accuses \(accused), which has not asked since epoch"
+                + " \(table.witnesses.since)")
     }
 
     private mutating func judgeConfirmation(in testimony: Testimony, of witness: ClusterNode)
@@ -94,12 +104,12 @@ extension WholeCluster {
     /// Checks that an early removal rests on accusations under the list that it records.
     func judgeEarlyRemoval(in event: Event) throws(Finding) {
         guard case .tableChanged(let epoch, .remove(let accused, _, .silent)) = event,
-            let list = topologies[epoch - 1]?.witnesses,
-            witnesses.lists[accused, default: 0] < list.since
+            let table = topologies[epoch - 1], !witnesses.hasAsked(accused, under: table)
         else { return }
         throw Finding(
             "the accused obeys the list",
-            "table \(epoch) removes \(accused), which has not asked since epoch \(list.since)")
+            "table \(epoch) removes \(accused), which has not asked since epoch"
+                + " \(table.witnesses.since)")
     }
 
     /// Checks that a returned owner accepts no request that its sender may have given up.
