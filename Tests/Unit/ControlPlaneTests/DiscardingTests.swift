@@ -142,6 +142,18 @@ import Testing
         #expect(book.entries.isEmpty)
     }
 
+    @Test func aSuccessorThatJoinedBeforeTheRemovalReopensNothingAfterAPause() throws {
+        var (book, old, successor) = (AddressBook(), member("old"), member("new", bootID: 2))
+        successor.client = old.client
+        let tables = try [[old, successor], [successor], []].map {
+            try Topology(founding: [member("a")] + $0)
+        }
+        book.note(.remove(old.id, bootID: old.bootID, .died), tables[0])
+        book.note(.remove(successor.id, bootID: successor.bootID, .silent), tables[1])
+        #expect(book.entries.map(\.member.name) == ["new"])
+        #expect(book.predecessors(of: successor, in: tables[2]).isEmpty)
+    }
+
     @Test func anEarlierNameOfTheAddressDoesNotHideTheCurrentOne() throws {
         var (book, earlier) = (AddressBook(), member("old"))
         earlier.client = member("a").client

@@ -74,7 +74,11 @@ public struct AddressBook: Equatable, Sendable {
             guard let member = before.members.first(where: { $0.id == id }), !member.isNear,
                 !entries.contains(where: { $0.member.id == id && $0.member.bootID > bootID })
             else { return }
-            record(ClientAddress(member, isOpen: true))
+            // A successor that is already a member must not reopen the address again.
+            let isReplaced = before.members.contains {
+                $0.client == member.client && $0.bootID > bootID && !$0.isNear
+            }
+            if !isReplaced { record(ClientAddress(member, isOpen: true)) }
             if departure.mayReturn { recordFailure(of: id) }
         case .discardItems(let address, _, _): record(address)
         // Nothing is sampled from now on, so the verdict could never be corrected.
