@@ -20,7 +20,7 @@ public struct WitnessAnswer: Equatable, Sendable {
     /// The `clock` of the request.
     public var clock: Int64
     /// The boot ID of the owner that asked.
-    var bootID: UInt64
+    package var bootID: UInt64
     /// True if the answer counts towards the short lease.
     package var isGranted = false
     /// The epoch in which the owner was removed early, if it has not installed that; else 0.

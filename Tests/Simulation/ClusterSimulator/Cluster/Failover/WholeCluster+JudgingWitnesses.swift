@@ -49,6 +49,8 @@ extension WholeCluster {
                 "an owner obeys a list that all its loops have",
                 "\(node.name) asks under the list of epoch \(request.listEpoch)")
         case .witnessAnswer(let answer) where answer.isGranted:
+            // An answer to a process that has ended gives no lease.
+            guard answer.bootID == other.process?.bootID else { return }
             try judgeGrant(of: node, to: other)
         case .leaseRequest(let request):
             guard let testimony = request.testimony else { return }
