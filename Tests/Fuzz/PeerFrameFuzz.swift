@@ -73,8 +73,8 @@ private func checkValues(_ payload: UnsafeRawBufferPointer) {
 private func checkGreeting(_ payload: UnsafeRawBufferPointer) {
     guard let greeting = PeerGreeting(payload) else { return }
     precondition(greeting.nonce.count == PeerGreeting.nonceBytes)
-    // A name with invalid UTF-8 gets replacement characters, so it fails authentication.
-    guard !greeting.name.unicodeScalars.contains(where: { $0 == "\u{FFFD}" }) else { return }
+    // Text with invalid UTF-8 gets replacement characters, so it fails authentication.
+    guard !(greeting.origin + greeting.name).unicodeScalars.contains("\u{FFFD}") else { return }
     precondition(greeting.encoded.elementsEqual(payload), "\(greeting) is written differently")
 }
 
