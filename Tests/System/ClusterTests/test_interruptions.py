@@ -142,6 +142,8 @@ def test_calls_are_answered_at_once_from_the_fifth_second_of_a_long_interruption
 @pytest.mark.timed
 def test_clients_wait_no_longer_for_an_owner_that_has_died(recommended):
     with recommended() as cluster:
+        # The fast failover would end the wait by itself, and a write would wait for the next owner.
+        assert cluster.nodes[0].run("failover", "patient").returncode == 0
         near = cluster.add_near_node("--interruption-wait", "3500")
         key = keys_of(cluster, 2, KEYS)[0]
         with near.connect() as client:
