@@ -142,7 +142,7 @@ import Testing
         #expect(book.entries.isEmpty)
     }
 
-    @Test func aSuccessorThatJoinedBeforeTheRemovalReopensNothingAfterAPause() throws {
+    @Test func aSuccessorThatJoinedBeforeTheRemovalReopensOnlyAfterARestart() throws {
         var (book, old, successor) = (AddressBook(), member("old"), member("new", bootID: 2))
         successor.client = old.client
         let tables = try [[old, successor], [successor], []].map {
@@ -150,8 +150,9 @@ import Testing
         }
         book.note(.remove(old.id, bootID: old.bootID, .died), tables[0])
         book.note(.remove(successor.id, bootID: successor.bootID, .silent), tables[1])
-        #expect(book.entries.map(\.member.name) == ["new"])
         #expect(book.predecessors(of: successor, in: tables[2]).isEmpty)
+        successor.bootID += 1
+        #expect(book.predecessors(of: successor, in: tables[2]).map(\.name) == ["old", "new"])
     }
 
     @Test func anEarlierNameOfTheAddressDoesNotHideTheCurrentOne() throws {

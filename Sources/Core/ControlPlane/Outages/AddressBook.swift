@@ -71,14 +71,17 @@ public struct AddressBook: Equatable, Sendable {
             retired.removeAll { $0 == member.id }
             failed.removeAll { $0 == member.id }
         case .remove(let id, let bootID, let departure):
-            guard let member = before.members.first(where: { $0.id == id }), !member.isNear,
+            guard var member = before.members.first(where: { $0.id == id }), !member.isNear,
                 !entries.contains(where: { $0.member.id == id && $0.member.bootID > bootID })
             else { return }
-            // A successor that is already a member must not reopen the address again.
-            let isReplaced = before.members.contains {
+            // A successor may have joined already. The address's keys keep the old name for a
+            // while, so the entry is needed. With the old boot ID, it would make the successor
+            // look like a new process after a pause.
+            let successor = before.members.first {
                 $0.client == member.client && $0.bootID > bootID && !$0.isNear
             }
-            if !isReplaced { record(ClientAddress(member, isOpen: true)) }
+            member.bootID = successor?.bootID ?? member.bootID
+            record(ClientAddress(member, isOpen: true))
             if departure.mayReturn { recordFailure(of: id) }
         case .discardItems(let address, _, _): record(address)
         // Nothing is sampled from now on, so the verdict could never be corrected.
