@@ -12,7 +12,8 @@ struct ClusterKeyringTests {
     private func ring(
         _ name: String, _ lines: String..., usesOldFormat: Bool = false
     ) throws -> ClusterKeyring {
-        let path = "/tmp/kiln-keyring-\(getpid())-\(name)"
+        // Tests run at the same time, and some give their nodes the same name.
+        let path = "/tmp/kiln-keyring-\(getpid())-\(UInt64.random(in: 0...UInt64.max))"
         defer { unlink(path) }
         try #require(write(lines.joined(separator: "\n"), to: path))
         return try ClusterKeyring(file: path, name: name, bootID: 1, usesOldFormat: usesOldFormat)
@@ -28,7 +29,7 @@ struct ClusterKeyringTests {
     func aNodeWithoutAKeyIsHeardOnlyDuringATransition(
         mayAdmit: Bool, mode: PeerTLSSettings.Mode
     ) throws {
-        let keyed = try ring("keyed-\(mayAdmit)-\(mode)", Self.old)
+        let keyed = try ring("keyed", Self.old)
         keyed.mayAdmitKeyless = mayAdmit
         let keyless = try ClusterKeyring(file: nil, name: "keyless", bootID: 1)
         keyed.adopt(mode)
@@ -38,7 +39,7 @@ struct ClusterKeyringTests {
         let copy = keyed.plainCopy(of: [2], to: "y")
         #expect(copy.flatMap { keyless.open($0[...], .datagram) } == (isAdmitted ? [2] : nil))
         #expect(copy.flatMap { keyed.open($0[...], .datagram) } == nil)
-        let other = try ring("other-\(mayAdmit)-\(mode)", Self.old)
+        let other = try ring("other", Self.old)
         #expect(keyed.open(other.seal([3], .datagram, to: "x")[...], .datagram, from: "y") == [3])
         #expect(keyed.plainCopy(of: [4], to: "y") == nil)
     }
