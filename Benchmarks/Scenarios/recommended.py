@@ -96,6 +96,7 @@ def main() -> None:
     ]
     blocks = [
         show_table(["load", "memcached", "Kiln", "ratio", "target"], table),
+        "A ratio above 1 means that Kiln is slower, and one above its target means that the target is not met.",
         """Kiln has the files of `kiln init`: three nodes with TLS, logins, a cluster key and memory files, and a near
         node on a Unix socket. Sessions have a backup. The three memcached have no encryption, and the client hashes its
         keys to them. Every server has its own network namespace. The network adds no delay, so a copy saves almost
