@@ -78,6 +78,42 @@ import Testing
         #expect(!cluster["a"].hasLeft)
     }
 
+    /// A switch that only the next start commits gives the items to a node that may be absent.
+    @Test(arguments: [["a", "b"], ["b", "a"], ["b", "c"]], [0, 1, 2, 5, 30])
+    mutating func noHandOffOutlastsTheStopOfTheMajority(order: [String], delay: Int) throws {
+        cluster = TestNodes()
+        cluster.settings.stop.keepsVote = true
+        cluster.settings.movesItems = true
+        let seeds = names.map { SWIMInstance.Address("\($0):21211") }
+        for name in names { try cluster.start(name, .expect(3, seeds, RingSettings())) }
+        cluster.run(milliseconds: 5_000)
+        try #require(cluster.members("a").sorted() == names)
+        let (first, second) = (order[0], order[1])
+        let last = try #require(names.first { !order.contains($0) })
+        cluster.step(.leave, on: first)
+        cluster.run(milliseconds: 100)
+        let handOff = try #require(cluster[first].installed?.handOffs.first)
+
+        cluster.step(.leave, on: second)
+        cluster.run(milliseconds: delay)
+        cluster.step(.handOff(HandOffReport(id: handOff.id, news: .caughtUp)), on: first)
+        for _ in 0..<1_000 {
+            cluster.run(milliseconds: 1)
+            if let table = cluster[last].installed, table.handOffs.first?.phase == .switched {
+                let target = try #require(names.first { Member.id(ofName: $0) == handOff.target })
+                if cluster.nodes[target] != nil {
+                    cluster.step(
+                        .handOff(HandOffReport(id: handOff.id, news: .delivered)), on: target)
+                }
+            }
+            for name in order where cluster.nodes[name]?.hasLeft == true {
+                #expect(cluster[name].instance.topology?.handOffs == [])
+                cluster.nodes[name] = nil
+            }
+        }
+        #expect(Array(cluster.nodes.keys) == [last])
+    }
+
     @Test mutating func aNodeThatLeavesForGoodGivesUpItsVote() {
         stop("a")
         cluster.step(.request(.retire, ticket: 1), on: "b")

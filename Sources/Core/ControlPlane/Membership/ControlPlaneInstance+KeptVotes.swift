@@ -5,6 +5,8 @@
 // 2. A node whose stop ends the majority hands nothing over, and stays in the routing table. Each
 //    backed-up item is then saved by two nodes, so one node may be missing at the next start.
 // 3. Nodes that stop together learn of each other by their drains, which the log puts in order.
+// 4. The leader then cancels the hand-offs that have not switched, and the nodes wait until none is
+//    left. A switch that was committed at the next start would give the keys to the target alone.
 
 import Placement
 import Primitives
@@ -49,6 +51,9 @@ extension ControlPlaneInstance {
         return 2 * present.members.count(where: isStaying) <= present.voters.count - surplus
     }
 
+    /// Returns true if a node's keys stay with it until the cluster starts again.
+    func keepsKeysThroughStop(_ node: NodeID) -> Bool { isExpectedBack(node) && isMajorityStopping }
+
     /// Returns true for a node that runs, is not about to stop, and is a voter or a cache node.
     private func isStaying(_ node: NodeID) -> Bool {
         let isRunning = node == id ? leaving == nil : swim.member(node)?.status.isLive == true
@@ -62,8 +67,8 @@ extension ControlPlaneInstance {
         // Without a lease, too many nodes have stopped to commit anything.
         if let leaving, now < min(leaving.deadline, lease.end), isAnotherOwnerLive {
             guard logDrain(at: now, &effects),
-                // The items of a switched hand-off would count on neither node.
-                topology.handOffs.allSatisfy({ $0.phase == .copying }),
+                // A hand-off's switch may be in the log already, though not in this table.
+                topology.handOffs.isEmpty,
                 // A node that has just gone may have left keys without their second copy.
                 Protection(topology, state.backups, isAlive: { _ in true }).owners
                     .allSatisfy(\.keys.hasSecondCopy)

@@ -99,7 +99,8 @@ extension ControlPlaneInstance {
         for handOff in topology.handOffs {
             switch (handOff.phase, handOffs.news(of: handOff.id, at: now)) {
             case (.copying, _)
-            where state.operatorOverrides.isDraining(handOff.target, bootID: handOff.targetBootID):
+            where state.operatorOverrides.isDraining(handOff.target, bootID: handOff.targetBootID)
+                || keepsKeysThroughStop(handOff.source):
                 return .abortHandOff(handOff.id)
             case (.copying, .listSent)
             where maySwitch(handOff, at: now) && topology.quickReturn(of: handOff) != nil:
@@ -150,6 +151,9 @@ extension ControlPlaneInstance {
                 part: part, drainsOnly: now < scheduler.returnEnd,
                 postponesBalancing: waits,
                 after: scheduler.lastFailure, isReady)
+        if case .beginHandOff(_, let source, _, _) = next, keepsKeysThroughStop(source) {
+            return nil
+        }
         // Skip a hand-off that is invalid for the routing table, for example because a restarted
         // node has not rejoined. Otherwise it would be proposed forever and block other hand-offs.
         if case .beginHandOff(let arcs, let source, let target, _) = next,
