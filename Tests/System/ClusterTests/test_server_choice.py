@@ -8,9 +8,9 @@ import pytest
 from blackbox.cluster import Cluster, run_kiln
 from blackbox.guests import write_secret
 from blackbox.network import reason_to_skip
+from blackbox.occupying import occupy
 from blackbox.pausing import pause
 from blackbox.servers import REPOSITORY, Server, kiln_binary
-from blackbox.waiting import wait_until
 
 
 def test_a_command_passes_over_nodes_that_are_down_or_hang(closed_address, monkeypatch):
@@ -62,15 +62,14 @@ def test_a_command_about_one_node_does_not_choose_it():
 def test_a_full_node_is_critical_and_counts_as_no_answer(recommended):
     with recommended(1, "-c", "20", init=["--trusted-network"]) as cluster, ExitStack() as stack:
         (node,) = cluster.nodes
-        for _ in range(24):
-            stack.enter_context(node.connect())
+        stack.enter_context(occupy(20, node.connect))
         remote = ["ip", "netns", "exec", cluster.network.hub, kiln_binary(), "status", "-o", "nagios", "--server"]
 
         def check(servers):
             return subprocess.run([*remote, servers], capture_output=True, text=True, timeout=60, check=False)
 
-        done = wait_until(lambda: [one] if "Too many" in (one := check(node.name)).stdout else [], "it is full")[0]
-        assert done.returncode == 2 and done.stdout.startswith("KILN CRITICAL")
+        done = check(node.name)
+        assert done.returncode == 2 and done.stdout.startswith("KILN CRITICAL") and "Too many" in done.stdout
         assert "none of the servers answers" in check(f"{node.name},{node.name}").stdout
 
 

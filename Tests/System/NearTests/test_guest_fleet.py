@@ -8,6 +8,7 @@ from contextlib import ExitStack, suppress
 
 from blackbox.cluster import Cluster, run_kiln
 from blackbox.guests import PASSWORD, PATIENCE_SECONDS, Guest, SecureCluster, store, write_secret
+from blackbox.occupying import occupy
 from blackbox.pausing import pause, resume
 from blackbox.restarting import restart
 from blackbox.status import await_finding, findings
@@ -127,9 +128,7 @@ def test_an_owner_has_room_for_a_fleet_and_says_when_it_is_full(tmp_path):
         assert statistic(cluster.nodes[0], "max_connections") > 2_048
     with SecureCluster(tmp_path, 1, {}, "-c", "8") as cluster, ExitStack() as stack:
         owner = cluster.nodes[0]
-        with suppress(OSError):
-            for _ in range(9):
-                stack.enter_context(cluster.log_in("root"))
+        stack.enter_context(occupy(8, lambda: cluster.log_in("root")))
         with cluster.guest("root", waits=False) as guest:
             guest.await_log("perhaps at its connection limit")
             assert "all 8 are in use: raise -c" in owner.log()
