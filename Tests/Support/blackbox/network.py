@@ -70,7 +70,9 @@ class Network:
         self._detour: subprocess.Popen[bytes] | None = None
         try:
             self._make(self.hub)
-            self._inside(self.hub, "ip link add name hub0 type bridge")
+            # A bridge without a MAC address of its own takes the lowest one of its ports. A new node could then
+            # change it, and the other nodes would send their replies to the old one for tens of seconds.
+            self._inside(self.hub, "ip link add name hub0 address 02:00:00:00:00:fe type bridge")
             self._inside(self.hub, f"ip address add {_NETWORK}.254/24 dev hub0")
             self._inside(self.hub, "ip link set hub0 up")
             self._add_filter(self.hub)
