@@ -18,6 +18,7 @@ READER = Path(__file__).with_name("near_reader.c")
 C = {name: int(number) for name, number in re.findall(r"^    ([A-Z_]+) = (\d+),$", READER.read_text(), re.MULTILINE)}
 KEYS, PINNED = C["KEYS"], C["PINNED"]
 VERSION_BITS = 48
+FRESH_SECONDS = C["FRESH_NS"] / 1e9
 
 
 class Wrong(NamedTuple):
@@ -44,6 +45,14 @@ class Wrong(NamedTuple):
             return f"reads {self.first:#x} and {self.other:#x} in one value from {source}"
         version = self.first & ((1 << VERSION_BITS) - 1)
         return f"reads write {version} from {source}, when {self.least} had been answered or read"
+
+
+class Miss(NamedTuple):
+    """A version that shared memory reported as absent just after it was stored, and the time of that in seconds."""
+
+    key: int
+    version: int
+    moment: float
 
 
 class Board:
@@ -86,9 +95,9 @@ class Board:
         self._numbers[self._place(key, "STORED")] = version
         self.answered(key, version)
 
-    def missed(self, key: int) -> int:
-        """A version that shared memory reported as absent just after it was stored, or 0."""
-        return self._numbers[self._place(key, "MISSED")]
+    def missed(self, key: int) -> Miss:
+        """Returns a key's latest miss, whose version is 0 if there was none."""
+        return Miss(key, self._numbers[self._place(key, "MISSED")], self._numbers[self._place(key, "MISSED_AT")] / 1e9)
 
     def may_be_late(self, key: int, version: int) -> None:
         """Notes a version that may be stored at any time, or never."""
@@ -143,8 +152,8 @@ class Writer(threading.Thread):
         #: The stored values that went through a near node, which drops its own copy without being told to.
         self.stored_near = 0
         self.wrong: list[Wrong] = []
-        #: Keys and versions that shared memory reported as absent, although a later write found them.
-        self.wrongly_absent: list[tuple[int, int]] = []
+        #: The misses whose items a later write found.
+        self.found_again: list[Miss] = []
         self._groups = [[key for key in keys if key < PINNED], [key for key in keys if key >= PINNED]]
         #: The version that each known unique number belongs to.
         self._present = dict.fromkeys(keys, 0)
@@ -220,8 +229,8 @@ class Writer(threading.Thread):
         except (OSError, ServerClosed):
             line = b""
         if line.startswith(b"HD c"):
-            if unique and missed == self._present[key]:
-                self.wrongly_absent.append((key, missed))
+            if unique and missed.version == self._present[key]:
+                self.found_again.append(missed)
             self._uniques[key], self._present[key] = int(line[4:]), version
             self.board.was_stored(key, version, sent_at)
             self.stored += 1

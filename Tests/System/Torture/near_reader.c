@@ -32,9 +32,11 @@ enum {
     /// The last version that was acknowledged as stored, and the time at which its write was sent.
     STORED = 1,
     STORED_AT = 2,
-    /// A version that shared memory reported as absent just after it was stored. Its writer checks if it was.
+    /// A version that shared memory reported as absent just after it was stored, and when it first did.
+    /// The version's writer checks whether it was absent.
     MISSED = 9,
-    /// No other node can take over a key within this time, so only a flush or a delete can remove a new item.
+    MISSED_AT = 10,
+    /// Only misses within this time after a write was sent are noted.
     FRESH_NS = 1000000000,
     /// Versions that may still come although they are old, as nobody knows whether they were stored: how many, and the last.
     LATE = 16,
@@ -173,7 +175,11 @@ static int read_near(kiln_near *near, int key) {
     uint64_t const stored = load(page + STORED), stored_at = load(page + STORED_AT);
     int const answer = kiln_near_get(near, name, length, value, sizeof value, &item);
     if (answer == KILN_NEAR_KNOWN_MISS) {
-        if (now() < stored_at + FRESH_NS) __atomic_store_n(page + MISSED, stored, __ATOMIC_SEQ_CST);
+        uint64_t const moment = now();
+        if (moment < stored_at + FRESH_NS && load(page + MISSED) != stored) {
+            __atomic_store_n(page + MISSED_AT, moment, __ATOMIC_SEQ_CST);
+            __atomic_store_n(page + MISSED, stored, __ATOMIC_SEQ_CST);
+        }
         mine[KNOWN_MISSES]++;
         return 0;
     }

@@ -20,7 +20,7 @@ from blackbox.servers import REPOSITORY
 from blackbox.wire import ServerClosed
 from driver import Driver, parse, parser, set_switches
 from faults import FAULTS, Fault, stopped
-from near_board import KEYS, PINNED, READER, Board, Writer, flush
+from near_board import FRESH_SECONDS, KEYS, PINNED, READER, Board, Writer, flush
 from violations import Kind, Violation
 from world import World
 
@@ -32,6 +32,10 @@ COPYING_SECONDS = 60.0
 #: A near node whose programs find nothing for so long is killed: owners give no copies to one that they had to wait for,
 #: for ten seconds and more, but know nothing of one that starts again under another name.
 PATIENCE_SECONDS = 4.0
+#: Other faults can silence an owner. Its new items are then rightly absent from the takeover until it returns with them.
+FAULTS_WITHOUT_TAKEOVER = ("kill-near", "pause-near", "cut-near", "shift-near", "leave")
+#: The earliest takeover after a fault begins: the short lease lasts 0.6 s, and may be 0.1 s old.
+TAKEOVER_SECONDS = 0.5
 
 
 def kill_near(world: World, draw: random.Random) -> Iterator[str]:
@@ -154,6 +158,8 @@ class NearTorture(Driver):
         super().__init__(options, NEAR_FAULTS)
         # How soon owners heal is judged where they have the processors to themselves.
         self.serving_seconds = self.whole_seconds = HEALING_SECONDS
+        #: The periods in which another node may have answered for a silent owner's new items.
+        self.takeovers: list[tuple[float, float]] = []
 
     def run(self) -> int:
         self.say(f"seed {self.options.seed}, {OWNERS} owners, {NEAR_NODES} near nodes with {PROGRAMS} programs each")
@@ -206,6 +212,13 @@ class NearTorture(Driver):
             if board.total("WRONG") or not self.break_once(world, deck.pop()):
                 return
 
+    def break_once(self, world: World, name: str, seconds: float | None = None) -> bool:
+        has_healed = super().break_once(world, name, seconds)
+        if name not in FAULTS_WITHOUT_TAKEOVER:
+            begin, end = world.troubles[-1]
+            self.takeovers.append((begin + TAKEOVER_SECONDS, end + FRESH_SECONDS))
+        return has_healed
+
     def await_reads(self, world: World, board: Board) -> bool:
         """Waits until programs read from memory; false where they do not in time."""
         begin = time.monotonic()
@@ -235,7 +248,8 @@ class NearTorture(Driver):
         self.violations += [
             Violation(Kind.STALE_READ, f"near-{key}", f"memory said that it was absent while it had write {version}", [])
             for writer in writers
-            for key, version in writer.wrongly_absent
+            for key, version, moment in writer.found_again
+            if not any(begin <= moment <= end for begin, end in self.takeovers)
         ]
         self.violations += [
             Violation(Kind.DEATH, f"program {number}", f"it has ended with {code}", [])
