@@ -10,6 +10,7 @@ import pytest
 
 from blackbox.cluster import Cluster, Node, run_kiln
 from blackbox.guests import Guest
+from blackbox.occupying import occupy
 from blackbox.region import C, Client, Region
 from blackbox.waiting import wait_until
 from browser import Page
@@ -122,8 +123,7 @@ def test_the_dashboard_names_a_lost_machine_and_warns_of_a_full_one(tmp_path: Pa
         await_text("#sentence", "with 2 near nodes")
         lost.process.kill()
         await_text("body", f"The connection was lost to {lost.name} (127.0.0.1).")
-        for _ in range(20):
-            stack.enter_context(full.connect())
+        stack.enter_context(occupy(20, full.connect))
         await_text("#sentence", f"The connection limit is nearly reached on {full.name}")
 
 

@@ -118,8 +118,7 @@ def test_a_crash_is_named_without_a_warning_and_a_stop_or_restart_is_not():
 
 def test_a_near_nodes_own_connection_limit_is_reported():
     with Cluster([1]) as cluster, Guest(cluster.nodes[0].name, "-c", "20") as guest, ExitStack() as stack:
-        for _ in range(20):
-            stack.enter_context(guest.connect())
+        stack.enter_context(occupy(20, guest.connect))
         await_finding(cluster.nodes[0], f"warning near-nodes: The connection limit is nearly reached on {guest.name}")
 
 

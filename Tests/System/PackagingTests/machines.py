@@ -219,9 +219,7 @@ def running_machines(
     with ExitStack() as stack:
         network = Network(0)
         stack.callback(network.close)
-        # A bridge without an address of its own would change it with its ports.
-        link = "link set hub0 address 02:00:00:00:00:01\naddress add 10.0.0.254/24 dev hub0\n"
-        subprocess.run(["ip", "-n", network.hub, "-batch", "-"], input=link, text=True, check=True)
+        subprocess.run(["ip", "-n", network.hub, "address", "add", "10.0.0.254/24", "dev", "hub0"], check=True)
         machines = Machines(folder, network, make, stack)
         for name in names:
             machines.add(name)
