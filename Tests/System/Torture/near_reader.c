@@ -33,7 +33,7 @@ enum {
     STORED = 1,
     STORED_AT = 2,
     /// A version that shared memory reported as absent just after it was stored, and when it first did.
-    /// The version's writer checks whether it was absent.
+    /// The writer later checks whether the item still existed.
     MISSED = 9,
     MISSED_AT = 10,
     /// Only misses within this time after a write was sent are noted.

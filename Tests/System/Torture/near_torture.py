@@ -32,7 +32,8 @@ COPYING_SECONDS = 60.0
 #: A near node whose programs find nothing for so long is killed: owners give no copies to one that they had to wait for,
 #: for ten seconds and more, but know nothing of one that starts again under another name.
 PATIENCE_SECONDS = 4.0
-#: Other faults can silence an owner. Its new items are then rightly absent from the takeover until it returns with them.
+#: These faults cannot silence an owner. During the others, a node that takes over an owner's keys correctly reports
+#: misses until the owner returns with its items.
 FAULTS_WITHOUT_TAKEOVER = ("kill-near", "pause-near", "cut-near", "shift-near", "leave")
 #: The earliest takeover after a fault begins: the short lease lasts 0.6 s, and may be 0.1 s old.
 TAKEOVER_SECONDS = 0.5
