@@ -101,7 +101,11 @@ class NearService(Service):
     def __init__(self, machine: Machine, admin: Path, *flags: str):
         self.path = machine.root / "near.sock"
         super().__init__(machine, admin, *flags)
-        self.operator = []
+        self.operator, self.login = [], b""
+
+    @property
+    def address(self) -> str:
+        return str(self.path)
 
     @property
     def name(self) -> str:
@@ -132,7 +136,8 @@ class RecommendedCluster(Cluster):
     """The nodes n0, n1 and so on, with TLS, accounts, a cluster key and memory files.
 
     `backups` and `init` are for `kiln init`. No key is backed up unless `backups` names prefixes, or is None for the
-    default ones. `flags` are added to each node's command line, and `{node}` in one becomes the node's name.
+    default ones. `settings` are lines that an operator adds to the description before installing the folders.
+    `flags` are added to each node's command line, and `{node}` in one becomes the node's name.
     `node.kill()` leaves a node down; `crash` also restarts it as its unit does.
     """
 
@@ -142,6 +147,7 @@ class RecommendedCluster(Cluster):
         *flags: str,
         backups: Sequence[str] | None = (),
         init: Sequence[str] = (),
+        settings: Sequence[str] = (),
         threads: int = 2,
         memory: int = 64,
     ):
@@ -160,6 +166,10 @@ class RecommendedCluster(Cluster):
             if backups is not None and not backups:
                 choices.append("--no-backup")
             self._init(*(f"n{number}={Network.address(number)}" for number in range(count)), *choices)
+            if settings:
+                with (self._folders / "admin/cluster.conf").open("a") as description:
+                    description.writelines(f"{line}\n" for line in settings)
+                self._init("--apply")
             for number in range(count):
                 self._install(f"n{number}", number, f"n{number}", "kiln")
             for number in range(count):
@@ -213,9 +223,9 @@ class RecommendedCluster(Cluster):
         done = self.live()[0].run("backup", "--wait", "--timeout", str(READY_SECONDS), timeout=2 * READY_SECONDS)
         assert done.returncode == 0, done.stderr
 
-    def add_near_machine(self, name: str, holds_socket: bool = True) -> Machine:
-        """Installs the applications' folder on a new machine. Without `holds_socket`, the node opens its socket."""
-        machine = self._install(name, self.network.add_node(), "app", "kiln-near")
+    def add_near_machine(self, name: str, holds_socket: bool = True, account: str = "app") -> Machine:
+        """Installs an account's folder on a new machine. Without `holds_socket`, the node opens its socket."""
+        machine = self._install(name, self.network.add_node(), account, "kiln-near")
         if holds_socket:
             machine.unit.hold_socket(machine.root / "near.sock")
         return machine
