@@ -32,11 +32,11 @@ def secret(name, files):
 
 
 @contextmanager
-def near_client(kubernetes, directory=None):
+def near_client(kubernetes, directory=None, login=b""):
     # A socket's path has at most 107 bytes, so it is named through a descriptor.
     folder = os.open(directory or kubernetes.host_path("machine-0", "/run/kiln/shop/kiln"), os.O_PATH)
     try:
-        with Client(f"/proc/self/fd/{folder}/near.sock") as client:
+        with Client(f"/proc/self/fd/{folder}/near.sock", login) as client:
             yield client
     finally:
         os.close(folder)

@@ -139,7 +139,7 @@ class Kubernetes:
         def is_balanced():
             time.sleep(0.1)  # Each look opens connections.
             members = self.ask("members").get("members", [])
-            owners = [one for one in members if one["in_ring"] and one["state"] == "alive" and one["weight"]]
+            owners = [one for one in members if one["in_ring"] and one["state"] == "alive"]
             plan = self.ask("rebalance")
             has_voters = sum(one["voter"] for one in owners) == (3 if count >= 3 else 1)
             return len(owners) == count and has_voters and plan.get("remaining_share") == 0 and not plan["hand_offs"]

@@ -124,6 +124,11 @@ class Pod:
     def log(self):
         return (self.folder / "log").read_text()
 
+    def listening(self):
+        """Returns the addresses of the pod's open TCP and UDP ports."""
+        rows = subprocess.check_output(["ip", "netns", "exec", self.namespace, "ss", "-Hltun"], text=True)
+        return [row.split()[4] for row in rows.splitlines()]
+
     def answers(self, probe):
         request = self.container[probe]["httpGet"]
         port = next(one["containerPort"] for one in self.container["ports"] if one["name"] == request["port"])

@@ -32,7 +32,7 @@ EVERYTHING = {
     "priorityClassName": "high",
     "imagePullSecrets": [{"name": "registry"}],
     "metrics": {"serviceMonitor": True, "alerts": True, "loginSecret": "login", "labels": {"release": "metrics"}},
-    "near": {"enabled": True},
+    "near": {"enabled": True, "account": "app", "existingSecret": "near"},
     "sidecar": {"containers": ["web", "worker"], "account": "app", "existingSecret": "web"},
 }
 BARE = {
@@ -41,6 +41,7 @@ BARE = {
     "networkPolicy": {"enabled": False},
     "clusterKey": {"existingSecret": "key"},
     "peerTLS": {"existingSecret": "nodes"},
+    "near": {"enabled": True},
 }
 
 
@@ -120,7 +121,9 @@ def test_memory_for_items_follows_the_limit(helm, limit, items):
         ({"auth": {"users": ["a:b"], "existingSecret": "c"}}, "not both"),
         ({"auth": {"users": ["a:b"]}, "metrics": {"serviceMonitor": True}}, "needs metrics.loginSecret"),
         ({"tls": {"requireClientCertificates": True}}, "needs tls.existingSecret"),
-        ({"near": {"enabled": True}, "peerTLS": {"existingSecret": "a"}}, "near nodes have no certificates"),
+        ({"near": {"enabled": True}, "auth": {"users": ["a:b"]}}, "needs near.account"),
+        ({"near": {"enabled": True}, "tls": {"existingSecret": "a"}}, "needs near.existingSecret"),
+        ({"near": {"enabled": True, "settings": {"http-listen": "off"}}}, "the chart sets http-listen"),
         ({"sidecar": {"containers": ["web"]}, "auth": {"users": ["a:b"]}}, "needs sidecar.account"),
         ({"sidecar": {"containers": ["web"]}, "tls": {"existingSecret": "a"}}, "needs sidecar.existingSecret"),
         ({"sidecar": {"containers": ["web"], "settings": {"http-listen": "off"}}}, "probes need a port"),
@@ -200,9 +203,18 @@ def test_another_chart_can_include_the_sidecar(helm, tmp_path):
     assert yaml.safe_load(done.stdout)["spec"] == {name: patched[name] for name in ("initContainers", "volumes")}
 
 
+def test_near_pods_get_no_cluster_key(helm):
+    def secrets(values):
+        volumes = find(helm.render(values), "DaemonSet")["spec"]["template"]["spec"]["volumes"]
+        return {one["secret"]["secretName"] for one in volumes if "secret" in one}
+
+    assert secrets(BARE) == set()
+    assert secrets(EVERYTHING) == {"near", "kiln-users"}
+
+
 def test_near_pods_can_be_spared_upgrades_and_evictions(helm):
     def specs(**near):
-        objects = helm.render({**EVERYTHING, "near": {"enabled": True, **near}})
+        objects = helm.render({**EVERYTHING, "near": EVERYTHING["near"] | near})
         pods = [find(objects, kind)["spec"]["template"]["spec"] for kind in ("DaemonSet", "StatefulSet")]
         assert pods[0]["imagePullSecrets"] == EVERYTHING["imagePullSecrets"]
         return find(objects, "DaemonSet")["spec"]["updateStrategy"]["type"], *(pod["priorityClassName"] for pod in pods)

@@ -1,6 +1,5 @@
 """A sample of the chart's pods as real processes. It holds on a busy machine; `make chart` runs the strict plays."""
 
-import subprocess
 from contextlib import closing
 
 import pytest
@@ -123,6 +122,27 @@ def test_a_sidecar_serves_an_application_of_another_user(kubernetes, authority, 
         with near_client(kubernetes, pod.folder / "kiln-socket") as client, closing(client.region()) as region:
             assert eventually(lambda: read_from_shared_memory(client, region, "banner")) == value.encode()
     assert (pod.folder / "kiln-socket/near.sock").stat().st_uid == 11211
-    listening = subprocess.check_output(["ip", "netns", "exec", pod.namespace, "ss", "-Hltun"], text=True)
-    assert [line.split()[4] for line in listening.splitlines()] == ["127.0.0.1:31211"]
+    assert pod.listening() == ["127.0.0.1:31211"]
     pod.terminate()
+
+
+def test_a_near_pod_logs_in_over_tls_and_requires_its_applications_logins(kubernetes, authority):
+    certificate, key = authority.sign("service", "DNS:kiln-client.shop.svc")
+    trusted = {"ca.crt": authority.certificate.read_bytes()}
+    served = {"tls.crt": certificate.read_bytes(), "tls.key": key.read_bytes()}
+    kubernetes.apply([secret("tls", trusted | served), secret("near", trusted | {"password": b"other"})])
+    kubernetes.upgrade(
+        {
+            "replicas": 1,
+            "auth": {"users": ["app:secret", "near:other"]},
+            "tls": {"existingSecret": "tls"},
+            "networkPolicy": {"clients": []},
+            "near": {"enabled": True, "account": "near", "existingSecret": "near"},
+        }
+    )
+    with near_client(kubernetes) as client:
+        assert client.ask(b"get banner\r\n").startswith(b"CLIENT_ERROR")
+    with near_client(kubernetes, login=b"app secret") as client, closing(client.region()) as region:
+        eventually(lambda: client.ask(b"set banner 0 0 4\r\nsale\r\n") == b"STORED\r\n")
+        assert eventually(lambda: read_from_shared_memory(client, region, "banner")) == b"sale"
+    assert {address.rpartition(":")[2] for address in kubernetes.pods["kiln-near-abcde"].listening()} == {"31211"}

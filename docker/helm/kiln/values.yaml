@@ -124,9 +124,14 @@ sidecar:
   # NAME-client.NAMESPACE.svc by default.
   settings: {}
 
-# A near node on every machine, as a member of the cluster. Pods reach it by mounting hostPath.
+# A near node on every machine. Pods reach it by mounting hostPath, and log in there with the accounts in auth.
 near:
   enabled: false
+  # Required with logins: the near nodes' own account. An application gets only the rights and keys that both its own
+  # account and this one allow.
+  account: ""
+  # A Secret in the release's namespace, with the same entries as sidecar.existingSecret.
+  existingSecret: ""
   # The directory of near.sock on the machine. The default is /run/kiln/NAMESPACE/NAME.
   hostPath: ""
   # The group that may use the socket.
@@ -134,6 +139,7 @@ near:
   resources:
     requests: {cpu: 50m}
     limits: {memory: 256Mi}
+  # Options of `kiln near`, as in sidecar.settings.
   settings: {}
   # While a near pod is away, its machine's clients are refused. OnDelete leaves the pods alone in an upgrade.
   updateStrategy: RollingUpdate

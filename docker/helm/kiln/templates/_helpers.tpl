@@ -55,16 +55,46 @@ app.kubernetes.io/part-of: kiln
 {{- if kindIs "float64" . }}{{ int64 . }}{{ else }}{{ . }}{{ end -}}
 {{- end -}}
 
-{{/* The environment of a node. Takes the root context, the chart's settings for this kind of node, and the user's. */}}
+{{/* Takes settings, and returns them as environment variables. */}}
+{{- define "kiln.variables" -}}
+{{- range $name, $value := . }}
+- {name: KILN_{{ $name | upper | replace "-" "_" }}, value: {{ include "kiln.text" $value | quote }}}
+{{- end }}
+{{- end -}}
+
+{{/* The setting that makes clients log in, or lets a node listen without logins; as JSON. */}}
+{{- define "kiln.loginSettings" -}}
+{{- include "kiln.usersSecret" . | empty | ternary (dict "insecure" true) (dict "auth-file" "/run/secrets/kiln-users/users") | toJson -}}
+{{- end -}}
+
+{{/* The settings of a near node, as JSON. Takes the root context, the kind (near or sidecar), and the chart's settings for it. */}}
+{{- define "kiln.nearSettings" -}}
+{{- $values := .root.Values -}}
+{{- $user := get $values .kind -}}
+{{- if and (include "kiln.usersSecret" .root) (not $user.account) -}}
+{{- fail (printf "with logins, a near node needs %s.account, and its password in %s.existingSecret" .kind .kind) -}}
+{{- end -}}
+{{- if and (or $user.account $values.tls.existingSecret) (not $user.existingSecret) -}}
+{{- fail (printf "with logins or TLS, a near node needs %s.existingSecret" .kind) -}}
+{{- end -}}
+{{- /* The empty value cancels the image's KILN_LISTEN. */ -}}
+{{- $settings := merge (dict "listen" "") .chart -}}
+{{- with get $values.settings "max-item-size" }}{{ $_ := set $settings "max-item-size" . }}{{ end -}}
+{{- with $user.account -}}
+{{- $settings = merge $settings (dict "account" . "password-file" "/run/secrets/kiln/password") -}}
+{{- end -}}
+{{- if $values.tls.existingSecret }}{{ $_ := set $settings "ca-file" "/run/secrets/kiln/ca.crt" }}{{ end -}}
+{{- if $values.tls.requireClientCertificates }}{{ $_ := set $settings "client-cert" "/run/secrets/kiln/client.pem" }}{{ end -}}
+{{- range $name, $value := $user.settings }}{{ $_ := set $settings $name $value }}{{ end -}}
+{{- $_ := set $settings "servers" (get $settings "servers" | default (include "kiln.clientAddress" .root)) -}}
+{{- toJson $settings -}}
+{{- end -}}
+
+{{/* The environment of a cache node. Takes the root context, the chart's settings, and the user's. */}}
 {{- define "kiln.environment" -}}
 {{- /* A pod cannot tell a scale-down from a restart, so only Kubernetes knows which pods should run. */ -}}
 {{- $settings := dict "cluster-key-file" "/run/secrets/kiln/cluster.key" "ignore-stopped-nodes" true -}}
-{{- if include "kiln.usersSecret" .root -}}
-{{- $_ := set $settings "auth-file" "/run/secrets/kiln-users/users" -}}
-{{- else -}}
-{{- $_ := set $settings "insecure" true -}}
-{{- end -}}
-{{- range $more := list .chart .user -}}
+{{- range $more := list (include "kiln.loginSettings" .root | fromJson) .chart .user -}}
 {{- range $name, $value := $more }}{{ $_ := set $settings $name $value }}{{ end -}}
 {{- end -}}
 {{- range $name := list "port" "peer-listen" "http-listen" "node-name" "advertise" "join" "bootstrap-expect" "drain-timeout" -}}
@@ -79,9 +109,7 @@ app.kubernetes.io/part-of: kiln
 - name: KILN_ZONE
   valueFrom: {fieldRef: {fieldPath: "metadata.labels['{{ .root.Values.zones.podLabel }}']"}}
 {{- end }}
-{{- range $name, $value := $settings }}
-- {name: KILN_{{ $name | upper | replace "-" "_" }}, value: {{ include "kiln.text" $value | quote }}}
-{{- end }}
+{{- include "kiln.variables" $settings }}
 {{- end -}}
 
 {{/* The part of a pod's specification that all pods share. */}}
@@ -151,20 +179,15 @@ livenessProbe:
   failureThreshold: 6
 {{- end -}}
 
-{{- define "kiln.secretMounts" -}}
-- {name: cluster-key, mountPath: /run/secrets/kiln, readOnly: true}
-{{- if include "kiln.usersSecret" . }}
+{{- define "kiln.usersMount" -}}
+{{- if include "kiln.usersSecret" . -}}
 - {name: users, mountPath: /run/secrets/kiln-users, readOnly: true}
 {{- end }}
 {{- end -}}
 
-{{/* Only root may read the files (mode 0400). Kubernetes adds the pod's fsGroup, if it has one. */}}
-{{- define "kiln.secretVolumes" -}}
-- name: cluster-key
-  secret:
-    secretName: {{ .Values.clusterKey.existingSecret | default (printf "%s-cluster-key" (include "kiln.name" .)) | quote }}
-    defaultMode: 256
-{{- with include "kiln.usersSecret" . }}
+{{/* Only root may read a Secret's files (mode 0400). Kubernetes adds the pod's fsGroup, if it has one. */}}
+{{- define "kiln.usersVolume" -}}
+{{- with include "kiln.usersSecret" . -}}
 - name: users
   secret: {secretName: {{ quote . }}, defaultMode: 256}
 {{- end }}

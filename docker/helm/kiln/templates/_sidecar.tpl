@@ -9,21 +9,9 @@ and mounts the volume kiln-socket at /run/kiln:
 */}}
 {{- define "kiln.sidecar" -}}
 {{- $sidecar := .Values.sidecar -}}
-{{- if and (include "kiln.usersSecret" .) (not $sidecar.account) -}}
-{{- fail "with logins, a sidecar needs sidecar.account" -}}
-{{- end -}}
-{{- if and (or $sidecar.account .Values.tls.existingSecret) (not $sidecar.existingSecret) -}}
-{{- fail "with logins or TLS, a sidecar needs sidecar.existingSecret" -}}
-{{- end -}}
-{{- /* The empty value cancels the image's KILN_LISTEN. Only containers that mount the volume reach the socket. */ -}}
-{{- $settings := dict "listen" "" "http-listen" "127.0.0.1:31211" "unix-mask" "777" -}}
-{{- with get .Values.settings "max-item-size" }}{{ $_ := set $settings "max-item-size" . }}{{ end -}}
-{{- with $sidecar.account -}}
-{{- $settings = merge $settings (dict "account" . "password-file" "/run/secrets/kiln/password") -}}
-{{- end -}}
-{{- if .Values.tls.existingSecret }}{{ $_ := set $settings "ca-file" "/run/secrets/kiln/ca.crt" }}{{ end -}}
-{{- if .Values.tls.requireClientCertificates }}{{ $_ := set $settings "client-cert" "/run/secrets/kiln/client.pem" }}{{ end -}}
-{{- range $name, $value := $sidecar.settings }}{{ $_ := set $settings $name $value }}{{ end -}}
+{{- /* Only containers that mount the volume reach the socket. */ -}}
+{{- $own := dict "http-listen" "127.0.0.1:31211" "unix-mask" "777" -}}
+{{- $settings := include "kiln.nearSettings" (dict "root" . "kind" "sidecar" "chart" $own) | fromJson -}}
 {{- $health := list "/kiln" "health" "--http" (printf "127.0.0.1%s" (regexFind ":[0-9]+$" (get $settings "http-listen" | toString) | required "the sidecar's probes need a port in http-listen")) -}}
 {{- $container := include "kiln.container" . | fromYaml -}}
 {{- $user := pick (include "kiln.podSecurityContext" . | fromJson) "runAsNonRoot" "runAsUser" "runAsGroup" "seccompProfile" -}}
@@ -32,11 +20,9 @@ and mounts the volume kiln-socket at /run/kiln:
   {{- toYaml $container | nindent 2 }}
   # It starts before the application, and stops after it.
   restartPolicy: Always
-  args: [near, {{ get $settings "servers" | default (include "kiln.clientAddress" .) | quote }}]
+  args: [near, {{ quote $settings.servers }}]
   env:
-    {{- range $name, $value := omit $settings "servers" }}
-    - {name: KILN_{{ $name | upper | replace "-" "_" }}, value: {{ include "kiln.text" $value | quote }}}
-    {{- end }}
+    {{- include "kiln.variables" (omit $settings "servers") | trim | nindent 4 }}
   resources: {{ toJson $sidecar.resources }}
   # There is no readiness probe, because an outage of the cache would take the application out of its service.
   {{- if $sidecar.waitForCluster }}

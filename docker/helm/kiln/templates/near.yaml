@@ -1,10 +1,11 @@
 {{- if .Values.near.enabled }}
-{{- if .Values.peerTLS.existingSecret }}
-{{- fail "near.enabled cannot be combined with peerTLS.existingSecret: near nodes have no certificates" }}
-{{- end }}
 {{- $name := printf "%s-near" (include "kiln.name" .) }}
-{{- $settings := dict "listen" "127.0.0.1" "peer-listen" "*:21211" "node-name" "near-$(MACHINE)" }}
-{{- with get .Values.settings "max-item-size" }}{{ $_ := set $settings "max-item-size" . }}{{ end }}
+{{- range $option := list "port" "http-listen" "node-name" }}
+{{- if hasKey $.Values.near.settings $option }}{{ fail (printf "the chart sets %s itself: remove it from near.settings" $option) }}{{ end }}
+{{- end }}
+{{- /* All applications on the machine share the socket, so each logs in there as it would at a cache node. */}}
+{{- $own := merge (dict "node-name" "near-$(MACHINE)") (include "kiln.loginSettings" . | fromJson) }}
+{{- $settings := include "kiln.nearSettings" (dict "root" . "kind" "near" "chart" $own) | fromJson }}
 apiVersion: apps/v1
 kind: DaemonSet
 metadata:
@@ -36,22 +37,27 @@ spec:
       containers:
         - name: kiln
           {{- include "kiln.container" . | nindent 10 }}
-          args: [near]
+          args: [near, {{ quote $settings.servers }}]
           env:
             - name: MACHINE
               valueFrom: {fieldRef: {fieldPath: spec.nodeName}}
-            {{- include "kiln.environment" (dict "root" . "chart" $settings "user" .Values.near.settings) | nindent 12 }}
+            {{- include "kiln.variables" (omit $settings "servers") | trim | nindent 12 }}
           ports:
-            - {name: peer, containerPort: 21211}
-            - {name: gossip, containerPort: 21211, protocol: UDP}
             - {name: http, containerPort: 31211}
           resources: {{ toJson .Values.near.resources }}
           {{- include "kiln.probes" "/readyz" | nindent 10 }}
           volumeMounts:
             - {name: socket, mountPath: /run/kiln}
-            {{- include "kiln.secretMounts" . | nindent 12 }}
+            {{- if .Values.near.existingSecret }}
+            - {name: credentials, mountPath: /run/secrets/kiln, readOnly: true}
+            {{- end }}
+            {{- include "kiln.usersMount" . | nindent 12 }}
       volumes:
         - name: socket
           hostPath: {path: {{ include "kiln.nearPath" . | quote }}, type: DirectoryOrCreate}
-        {{- include "kiln.secretVolumes" . | nindent 8 }}
+        {{- with .Values.near.existingSecret }}
+        - name: credentials
+          secret: {secretName: {{ quote . }}, defaultMode: 256}
+        {{- end }}
+        {{- include "kiln.usersVolume" . | nindent 8 }}
 {{- end }}

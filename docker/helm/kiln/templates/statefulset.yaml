@@ -88,7 +88,8 @@ spec:
               sleep: {seconds: 5}
           volumeMounts:
             - {name: state, mountPath: /var/lib/kiln}
-            {{- include "kiln.secretMounts" . | nindent 12 }}
+            - {name: cluster-key, mountPath: /run/secrets/kiln, readOnly: true}
+            {{- include "kiln.usersMount" . | nindent 12 }}
             {{- if .Values.memoryFile }}
             - {name: items, mountPath: /run/kiln}
             {{- end }}
@@ -104,7 +105,11 @@ spec:
             - {name: nodes, mountPath: /run/secrets/kiln-node/ca.pem, subPath: ca.pem, readOnly: true}
             {{- end }}
       volumes:
-        {{- include "kiln.secretVolumes" . | nindent 8 }}
+        - name: cluster-key
+          secret:
+            secretName: {{ .Values.clusterKey.existingSecret | default (printf "%s-cluster-key" $name) | quote }}
+            defaultMode: 256
+        {{- include "kiln.usersVolume" . | nindent 8 }}
         {{- if .Values.memoryFile }}
         - name: items
           emptyDir: {medium: Memory}
