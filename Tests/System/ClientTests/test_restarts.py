@@ -198,15 +198,15 @@ def test_a_smaller_memory_gets_the_most_read_items(tmp_path):
         node.await_log("the memory limit is lowered from 16 to 8 MiB")
 
 
-def saved_by_c88f4cf():
-    """Returns a file that release c88f4cf wrote with `-t 2 -m 64`, dated a minute ago.
+def saved_by(commit):
+    """Returns a file that an earlier release wrote (c88f4cf with `-t 2 -m 64`), dated a minute ago.
 
     A node rejects a file from the future or from many years ago, so the date and the two checksums
     that cover it are rewritten.
     """
     xxh3 = ctypes.CDLL("libxxhash.so.0").XXH3_64bits
     xxh3.argtypes, xxh3.restype = (ctypes.c_char_p, ctypes.c_size_t), ctypes.c_uint64
-    data = bytearray(lzma.decompress((Path(__file__).parent / "data/saved-items-c88f4cf.xz").read_bytes()))
+    data = bytearray(lzma.decompress((Path(__file__).parent / f"data/saved-items-{commit}.xz").read_bytes()))
     (head_bytes,) = struct.unpack_from("<Q", data, 16)
     struct.pack_into("<q", data, 4096 + 18 * 8, time.time_ns() - 60 * 10**9)
     struct.pack_into("<Q", data, 40, xxh3(bytes(data[4096 : 4096 + head_bytes]), head_bytes))
@@ -215,8 +215,9 @@ def saved_by_c88f4cf():
 
 
 @pytest.mark.parametrize("flags", [(), ("-m", "512", "-t", "4")], ids=["same settings", "other settings"])
-def test_items_saved_by_c88f4cf_load_completely(tmp_path, flags):
-    (tmp_path / "items").write_bytes(saved_by_c88f4cf())
+@pytest.mark.parametrize("commit", ["c88f4cf", "882e8dc"])
+def test_items_saved_by_an_earlier_release_load_completely(tmp_path, commit, flags):
+    (tmp_path / "items").write_bytes(saved_by(commit))
     with Node("--save-to", tmp_path / "items", *flags) as node, node.connect() as connection:
         node.await_count(2999)
         for number in range(3000):

@@ -9,6 +9,9 @@
 
 `data/format-3.tar.gz` has the same nodes in the format of commit cdc0656. They back up `session:*` and `rate:*`.
 `data/format-4.tar.gz` has the same nodes as commit 540e782 (0.4.0) left them. They back up `session:*`.
+
+The other archives are named after the release's commit that wrote them: 882e8dc is 0.2.0, b021df7 is 0.3.0 and 8a689a2
+is 0.5.0. They have the same nodes, pin and weight. Those of 0.3.0 and 0.5.0 back up `session:*`.
 """
 
 import zlib
@@ -66,8 +69,8 @@ def nodes(tmp_path: Path, data_format: str) -> Iterator[list[StoredNode]]:
         network.close()
 
 
-@pytest.mark.parametrize("data_format", ["1", "1-c88f4cf"])
-def test_format_1_opens(nodes: list[StoredNode]) -> None:
+@pytest.mark.parametrize("data_format", ["1", "1-c88f4cf", "882e8dc", "882e8dc-following", "b021df7", "4", "8a689a2"])
+def test_members_pins_and_weights_are_kept(nodes: list[StoredNode]) -> None:
     def members() -> dict[str, dict] | None:
         answer = nodes[0].verb("members")
         found = {member["name"]: member for member in answer["members"]}
@@ -95,7 +98,16 @@ def test_format_2_opens(nodes: list[StoredNode]) -> None:
     wait_until(lambda: all(map(is_followed, nodes)), lambda: f"homes: {[node.log()[-1500:] for node in nodes]}", 60)
 
 
-@pytest.mark.parametrize(("data_format", "prefixes"), [("3", ["session:*", "rate:*"]), ("4", ["session:*"])])
+@pytest.mark.parametrize("data_format", ["882e8dc-following"])
+def test_the_hash_function_of_0_2_0_is_kept(nodes: list[StoredNode]) -> None:
+    for node in nodes:
+        wait_until(lambda n=node: n.verb("ring").get("function") == "crc32-mod-3", node.log, 60)
+
+
+@pytest.mark.parametrize(
+    ("data_format", "prefixes"),
+    [("3", ["session:*", "rate:*"]), *((name, ["session:*"]) for name in ("b021df7", "4", "8a689a2"))],
+)
 def test_the_formats_with_backups_open(nodes: list[StoredNode], prefixes: list[str]) -> None:
     def is_protected(node: StoredNode) -> bool:
         state = node._ask("backup")[1]

@@ -3,6 +3,8 @@
 import signal
 from pathlib import Path
 
+import pytest
+
 from blackbox import flash
 from blackbox.archives import unpack
 from blackbox.keeping import Keeper
@@ -102,11 +104,14 @@ def test_a_node_that_keeps_no_items_starts_empty(tmp_path: Path) -> None:
         assert flash.number(node, "extstore_bytes_used") == 0
 
 
-def test_the_saved_items_and_the_flash_file_of_0_4_0_open(tmp_path: Path) -> None:
-    unpack(Path(__file__).with_name("data") / "saved-flash-540e782.tar.xz", tmp_path)
+@pytest.mark.parametrize(
+    ("commit", "count"), [("b021df7", 2_999), ("540e782", 4_699), ("8a689a2", 4_699)], ids=["0.3.0", "0.4.0", "0.5.0"]
+)
+def test_the_saved_items_and_the_flash_file_of_a_release_open(tmp_path: Path, commit: str, count: int) -> None:
+    unpack(Path(__file__).with_name("data") / f"saved-flash-{commit}.tar.xz", tmp_path)
     files = ("--save-to", str(tmp_path / "items"), "--flash", f"{tmp_path}/items.flash:64m")
     with Server("kiln", "-m", "16", *files) as node, node.connect() as connection:
-        wait_until(lambda: flash.number(node, "curr_items") == 4_699, node.log)
+        wait_until(lambda: flash.number(node, "curr_items") == count, node.log)
         # The files have no item 7.
         wrong = [n for n in range(3_000) if connection.get(b"item:%d" % n) != (None if n == 7 else b"%d," % n * 2_000)]
         assert wrong == []
