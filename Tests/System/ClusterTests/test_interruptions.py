@@ -1,12 +1,10 @@
 """An application machine loses its packets for a while, or cannot reach one owner. Its keys have no backup."""
 
-import os
 import subprocess
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
-from pathlib import Path
 
 import pytest
 
@@ -240,9 +238,8 @@ echo $downs;
 
 
 @pytest.mark.timed
-@pytest.mark.skipif("KILN_FORMER_BINARY" not in os.environ, reason="needs an executable of the previous release")
 @pytest.mark.parametrize("milliseconds", [300, 1000, 3000])
-def test_dalli_and_pecl_memcache_give_up_their_address_no_more_often_than_before(recommended, milliseconds):
+def test_the_longer_wait_makes_dalli_and_pecl_memcache_give_up_their_address_no_more_often(recommended, milliseconds):
     def count(near):
         commands = {"Dalli": ["ruby", "-e", DALLI], "pecl-memcache": ["php", "-r", PECL]}
         arguments = [near.name, str(milliseconds / 1000 + 3)]
@@ -258,8 +255,7 @@ def test_dalli_and_pecl_memcache_give_up_their_address_no_more_often_than_before
         wait_until(lambda: near.statistics("cluster")["cluster_owed_deletes"] == "0", "no delete is owed")
 
     with recommended() as cluster:
-        machine, downs = cluster.add_near_machine("former"), {}
-        machine.install(Path(os.environ["KILN_FORMER_BINARY"]))
+        machine, downs = cluster.add_near_machine("default"), {}
         lines = machine.settings.read_text().splitlines(keepends=True)
         machine.settings.write_text("".join(line for line in lines if not line.startswith("interruption-wait")))
         before, now = cluster.start_near_node(machine), cluster.add_near_node()

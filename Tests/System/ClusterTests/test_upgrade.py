@@ -1,6 +1,6 @@
 """Nodes of two releases serve together while the cluster is upgraded.
 
-KILN_FORMER_BINARY names an executable of the previous release, 0.4.0. Without it, this one takes its place, and in the
+KILN_FORMER_BINARY names an executable of the previous release, 0.5.0. Without it, this one takes its place, and in the
 tests of members speaks the oldest protocol that it supports.
 """
 
@@ -9,21 +9,28 @@ import re
 import signal
 import time
 import urllib.request
+from contextlib import ExitStack, closing
 from pathlib import Path
 
 import pytest
 
 from bench import end_of, start, wait_for_reads
 from blackbox.cluster import Cluster, Node, run_kiln
+from blackbox.faults import add
 from blackbox.guests import Guest, key_of_each_owner, store
-from blackbox.restarting import restart
+from blackbox.region import Client
+from blackbox.restarting import refusal, restart
 from blackbox.servers import kiln_binary
+from blackbox.status import await_finding, findings
 from blackbox.timing import Timing
 from blackbox.waiting import wait_until
 from test_backups import SESSIONS, assert_no_increment_lost, counting, fill, missing, protect
 from test_discovery import listing
+from test_interruptions import Visitors
+from test_near_region import await_copy
 
 KEYS = [f"kept-{number}" for number in range(2_000)]
+VISITS = [b"session:visit:%d" % number for number in range(24)]
 
 
 def found(cluster: Cluster, number: int) -> int:
@@ -93,28 +100,53 @@ def test_an_upgrade_node_by_node_under_load_loses_nothing(
         assert int(newest) >= former > 0
 
 
-@pytest.mark.parametrize("order", ["web1 n0 n1 n2", "n0 n1 n2 web1"], ids=["near node first", "near node last"])
-def test_a_cluster_from_kiln_init_is_upgraded_in_place_under_load(recommended, monkeypatch, order: str) -> None:
+def assert_coherent(path: Path, writer: Node, cluster: Cluster, stage: str) -> None:
+    """Checks that writes and a flush end the copies which a near node has from each owner."""
+    prefix = f"session:{stage}:"
+    keys = key_of_each_owner(cluster, prefix)
+    with Client(path) as client, closing(client.region()) as region:
+        for key in keys:
+            store(writer, key, b"old")
+            await_copy(client, region, key, b"old")
+            store(writer, key, b"new")
+            assert region.get(key) is None and b"old" not in client.get(key), key
+            await_copy(client, region, key, b"new")
+        writer.verb(f"flush {prefix}*")
+        for key in keys:
+            assert region.get(key) is None and client.get(key) == b"END\r\n", key
+
+
+def test_a_cluster_from_kiln_init_is_upgraded_in_place_under_load(recommended, monkeypatch) -> None:
+    """One near node is upgraded before the cache nodes, and one after them."""
     ours = kiln_binary().resolve()
     monkeypatch.setenv("KILN_BINARY", os.environ.get("KILN_FORMER_BINARY", str(ours)))
     with recommended(backups=["session:*", "rate:*"]) as cluster:
-        near = cluster.add_near_node()
+        first, last = near_nodes = [cluster.add_near_node() for _ in range(2)]
         monkeypatch.undo()
-        services = {node.machine.root.name: node for node in [near, *cluster.nodes]}
-        fill(near, SESSIONS)
-        # The application's connections stay open throughout.
-        with counting(near, [b"rate:%d" % number for number in range(6)]) as replies:
-            for name in order.split():
-                services[name].machine.install(ours)
-                done = services[name].run("restart", timeout=150)
+        fill(last, SESSIONS)
+        # The applications' connections stay open throughout. Each machine reads what the other writes.
+        with ExitStack() as stack:
+            counters, crowds = [], []
+            for number, (near, other) in enumerate([(first, last), (last, first)]):
+                counters.append(stack.enter_context(counting(near, [b"rate:%d:%d" % (number, n) for n in range(3)])))
+                crowds.append(stack.enter_context(Visitors(near, VISITS[number::2], [other] * 4).browsing(clients=2)))
+            for service in (first, *cluster.nodes, last):
+                name = service.machine.root.name
+                service.machine.install(ours)
+                done = service.run("restart", timeout=150)
                 assert done.returncode == 0, done.stdout + done.stderr
-                assert Path(f"/proc/{services[name].process.pid}/exe").readlink() == ours
+                assert Path(f"/proc/{service.process.pid}/exe").readlink() == ours
                 cluster.await_ring(3)
                 cluster.await_backups()
-                assert missing(near, SESSIONS) == [], f"after {name}"
-        assert_no_increment_lost(replies, unknown_limit=0)
+                for near, visitors in zip(near_nodes, crowds, strict=True):
+                    visitors.await_calls()
+                    assert missing(near, SESSIONS) == [], f"after {name}"
+                    assert_coherent(near.path, cluster.nodes[0], cluster, f"{name}:{near.machine.root.name}")
+        for replies, visitors in zip(counters, crowds, strict=True):
+            assert_no_increment_lost(replies, unknown_limit=0)
+            assert (visitors.stale, visitors.errors()) == ([], [])
         cluster.power_off(0)
-        assert missing(near, SESSIONS) == []
+        assert missing(first, SESSIONS) == missing(last, SESSIONS) == []
 
 
 def refused(node: Node) -> float:
@@ -125,7 +157,7 @@ def refused(node: Node) -> float:
 
 
 def test_sealed_messages_are_read_by_both_releases(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
-    """Each upgraded node speaks in the newer form to its like, and in the older one to the others."""
+    """The previous release begins with an older cipher format towards each new address."""
     file = tmp_path / "cluster.key"
     file.write_text(os.urandom(32).hex())
     file.chmod(0o600)
@@ -139,37 +171,69 @@ def test_sealed_messages_are_read_by_both_releases(monkeypatch: pytest.MonkeyPat
             assert [refused(node) for node in cluster.nodes] == [0, 0, 0], f"after n{number}"
 
 
-needs_former = pytest.mark.skipif(
-    "KILN_FORMER_BINARY" not in os.environ, reason="needs an executable of the previous release"
-)
+def voters(node: Node) -> set[str]:
+    return {member["name"] for member in node.verb("members")["members"] if member["voter"]}
 
 
-def assert_coherent(near: Guest, cluster: Cluster, prefix: str) -> None:
-    for key in key_of_each_owner(cluster, prefix):
-        near.hold(near, key, b"old")
-        store(cluster.nodes[0], key, b"new")
-        assert b"old" not in (near.copy(key), near.get(key))
-
-
-@needs_former
-@pytest.mark.parametrize("order", ["near 0 1 2", "0 1 2 near"], ids=["first", "last"])
-def test_near_nodes_are_upgraded_with_their_options(monkeypatch: pytest.MonkeyPatch, tmp_path: Path, order: str) -> None:
+@pytest.mark.skipif("KILN_FORMER_BINARY" not in os.environ, reason="needs an executable of the previous release")
+def test_near_members_become_clients_and_are_told_how(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+    """The near member `early` votes, and follows the change log before the upgrade. `late` does so only when told."""
     ours, installed, key = kiln_binary().resolve(), tmp_path / "kiln", tmp_path / "cluster.key"
     installed.symlink_to(Path(os.environ["KILN_FORMER_BINARY"]).resolve())
     monkeypatch.setenv("KILN_BINARY", str(installed))
+    key.touch(0o600)
     key.write_text(os.urandom(32).hex())
-    key.chmod(0o600)
-    flags = ("--cluster-key-file", str(key))
-    with Cluster([1, 1, 1], *flags) as cluster, Guest(f"--join={cluster.nodes[0].peer}", *flags) as member:
-        assert_coherent(member, cluster, "before:")
-        # This one connects like a client, and keeps the previous release.
-        with Guest(cluster.nodes[0].name) as guest:
-            installed.unlink()
-            installed.symlink_to(ours)
-            for name in order.split():
-                node = member if name == "near" else cluster.nodes[int(name)]
-                restart(str(member.path) if node is member else node.name)
-                assert Path(f"/proc/{node.process.pid}/exe").readlink() == ours
-                member.detach()
-                assert_coherent(member, cluster, f"after-{name}:")
-                assert_coherent(guest, cluster, f"guest-after-{name}:")
+    step = "replace join with servers"
+    with Cluster([1, 1], "--cluster-key-file", str(key), "--backup", "session:*") as cluster, ExitStack() as stack:
+        owner = cluster.nodes[0]
+
+        def start_near(name: str, settings: str, *flags: str | Path) -> Guest:
+            file = tmp_path / name / "near.conf"
+            file.parent.mkdir(exist_ok=True)
+            file.write_text(settings)
+            return stack.enter_context(Guest(f"--config={file}", "--node-name", name, *flags))
+
+        def convert(near: Guest, name: str, *flags: str | Path) -> Guest:
+            near.process.terminate()
+            assert near.process.wait(60) == 0, near.log()
+            return start_near(name, f"servers = {','.join(node.name for node in cluster.nodes)}\n", *flags)
+
+        def assert_all_serve(stage: str) -> None:
+            for near in (early, late):
+                assert_coherent(near.path, owner, cluster, f"{stage}:{near.name}")
+                assert missing(near, SESSIONS) == [], stage
+
+        as_member, disk = f"join = {owner.peer}\ncluster-key-file = {key}\n", ("--data-dir", tmp_path / "votes")
+        early, late = start_near("early", as_member, *disk), start_near("late", as_member)
+        wait_until(lambda: voters(owner) == {"n0", "n1", "early"}, lambda: str(voters(owner)), 60)
+        fill(owner, SESSIONS)
+        assert_all_serve("members")
+
+        add(cluster)
+        cluster.await_ring(5)
+        early = convert(early, "early", *disk)
+        wait_until(lambda: voters(owner) == {"n0", "n1", "n2"}, lambda: str(voters(owner)), 60)
+        assert_all_serve("converted")
+
+        installed.unlink()
+        installed.symlink_to(ours)
+        for number, node in enumerate(cluster.nodes):
+            restart(node)
+            assert Path(f"/proc/{node.process.pid}/exe").readlink() == ours
+            protect(node)
+            assert_all_serve(f"n{number}")
+        restart(str(early.path))
+        assert Path(f"/proc/{early.process.pid}/exe").readlink() == ours
+
+        await_finding(owner, "warning near-nodes: 1 near node is still a member: late.", step)
+        assert step in refusal(str(late.path))
+        file = str(tmp_path / "late/near.conf")
+        for words in (("config", "check", file), ("near", "--config", file, "-s", str(tmp_path / "refused.sock"))):
+            done = run_kiln(*words)
+            assert done.returncode == 78 and step in done.stderr, done
+        assert_all_serve("refused")
+
+        late = convert(late, "late")
+        await_finding(owner, "ok serving", "All 3 nodes are serving, with 2 near nodes.")
+        assert "still a member" not in str(findings(owner))
+        assert_all_serve("upgraded")

@@ -1,10 +1,6 @@
 """A flush of a prefix costs near nodes only the copies with that prefix."""
 
-import os
-import sys
 from contextlib import ExitStack
-
-import pytest
 
 from blackbox.cluster import Cluster
 from blackbox.guests import PATIENCE_SECONDS, Guest, SecureCluster, key_of_each_owner
@@ -36,14 +32,3 @@ def test_a_flush_outwaits_a_stopped_near_node():
         pause(guest.process)
         cluster.nodes[0].verb("flush blog:*")
         assert guest.copy("blog:1") is None
-
-
-@pytest.mark.timed
-def test_a_near_node_of_the_previous_release_loses_its_session():
-    launcher = "import os, sys; os.execv(sys.argv[1], [sys.argv[1], *sys.argv[3:]])"
-    previous = (sys.executable, "-c", launcher, os.environ["KILN_FORMER_BINARY"])
-    with Cluster([1]) as cluster, Guest(cluster.nodes[0].name, wrapper=previous) as guest:
-        for key in ("blog:1", "shop:1"):
-            guest.hold(guest, key, b"1")
-        cluster.nodes[0].verb("flush blog:*")
-        assert [guest.copy("blog:1"), guest.copy("shop:1"), guest.get("shop:1")] == [None, None, b"1"]

@@ -140,15 +140,13 @@ def test_renewing_the_certificates_keeps_a_local_edit(production: Machines) -> N
 
 
 @pytest.mark.skipif("KILN_FORMER_BINARY" not in os.environ, reason="needs an executable of the previous release")
-def test_an_edited_cluster_of_the_previous_release_is_upgraded_and_converted(tmp_path: Path, monkeypatch) -> None:
+def test_a_cluster_of_the_previous_release_is_upgraded_and_grows(tmp_path: Path, monkeypatch) -> None:
     ours = kiln_binary().resolve()
     monkeypatch.setenv("KILN_BINARY", os.environ["KILN_FORMER_BINARY"])
     with running_machines(tmp_path) as machines:
-        edits = """KILN_PASSWORD=secret kiln auth hash shop --prefix shop: >>kiln-cluster/admin/users
-            for folder in kiln-cluster/cache?; do
-                echo 'max-item-size = 4m' >>$folder/kiln.conf; cp kiln-cluster/admin/users $folder
-            done\n"""
-        machines.run(INIT + edits + (START + START_NEAR).replace(" --delete-folder", ""))
+        edits = """printf 'max-item-size = 4m\\naccount = shop prefix=shop:\\n' >>kiln-cluster/admin/cluster.conf
+            kiln init --apply\n"""
+        machines.run(INIT + edits + START + START_NEAR)
         store_sessions(machines)
 
         (tmp_path / "kiln").unlink()
@@ -158,13 +156,14 @@ def test_an_edited_cluster_of_the_previous_release_is_upgraded_and_converted(tmp
         for node in NODES:
             machines.run(f"{BEGIN}kiln restart --server {node}; kiln backup --wait --server {node}")
         machines.run("systemctl restart kiln-near", on="web1")
-        run_printed(machines, "kiln init --convert")
+        run_printed(machines, "kiln init --apply")
         assert restarts(machines, "cache1") == []
 
         run(machines, "Add a node")
         assert_whole(machines, 4)
         assert "4194304" in machines.run("kiln stats settings | grep item_size_max", on="cache4")
-        machines.run("KILN_PASSWORD=secret kiln set shop:a b --user shop --ca-file /etc/kiln/ca.pem", on="cache4")
+        login = "--user shop --password-file kiln-cluster/admin/shop.password --ca-file kiln-cluster/admin/ca.pem"
+        machines.run(f"kiln set shop:a b --server cache4 {login}")
 
 
 @pytest.mark.parametrize("options", ["cache1 cache2=10.0.0.2 10.0.0.3", "--trusted-network 10.0.0.1 10.0.0.2 10.0.0.3"])
