@@ -88,7 +88,7 @@ mutants:  ## plant bugs in copies of the pure modules and check that the simulat
 
 torture:  ## inject faults into real nodes for TIME=600 seconds, half with backups and half with server lists, and check what clients saw; ARGS="--nodes 3 --seed 7"
 	TIME=$$(($(or $(TIME),600) / 2)) scripts/torture --backups $(ARGS)
-	TIME=$$(($(or $(TIME),600) / 2)) scripts/torture --follow --memory-file --save-to $(ARGS) $(if $(filter --near-members,$(ARGS)),--near 0)
+	TIME=$$(($(or $(TIME),600) / 2)) scripts/torture --follow --memory-file --save-to $(ARGS)
 
 torture-teeth:  ## check that the torture test detects each deliberately broken node
 	TIME=$(or $(TIME),90) scripts/torture teeth $(ARGS)

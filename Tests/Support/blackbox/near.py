@@ -51,10 +51,3 @@ class NearNode:
     def __exit__(self, *_: object) -> None:
         self.stop()
         self._output.close()
-
-
-class NearMember(NearNode):
-    """Joins the cluster of ``peer`` as a member; for the tests of membership, upgrades and the cluster key."""
-
-    def __init__(self, peer: str, path: Path, *flags: str | Path, awaits_serving: bool = True):
-        super().__init__(f"--join={peer}", path, *flags, awaits_serving=awaits_serving)

@@ -24,8 +24,7 @@ VALUE = b"v" * 1000
 
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[NearCluster]:
-    # The tests read the near node's own admin pages, which know the cluster only on a member.
-    with NearCluster(tmp_path_factory.mktemp("near"), is_member=True) as cluster:
+    with NearCluster(tmp_path_factory.mktemp("near")) as cluster:
         yield cluster
 
 
@@ -89,7 +88,7 @@ def test_top_shows_a_machines_local_reads_and_the_writes_that_waited(cluster: Ne
         # Each local read saves the value, its key, and at most a reply's other bytes.
         local_reads = near["reads_per_s"] * near["local_share"]
         assert near["saved_bytes_per_s"] / local_reads == pytest.approx(len(VALUE), rel=0.3)
-        judge("cluster", api(node, "cluster"))
+    judge("cluster", api(cluster.nodes[0], "cluster"))
 
 
 def test_metrics_count_the_same(cluster: NearCluster, application: None) -> None:
@@ -135,11 +134,15 @@ def test_why_names_the_near_nodes_that_hold_a_key(cluster: NearCluster) -> None:
 
         def is_named(node: Node) -> bool:
             await_copy(client, region, "rare", VALUE)
-            return node.why("rare")["near"]["holders"] == [f"n{NEAR}"] == api(node, "why?key=rare")["near"]["holders"]
+            answers = [node.why("rare")]
+            # Only a member's admin pages know the cluster.
+            if node in cluster.live():
+                answers.append(api(node, "why?key=rare"))
+                judge("why", answers[-1])
+            return all(answer["near"]["holders"] == [f"n{NEAR}"] for answer in answers)
 
         for node in cluster.nodes:
             wait_until(lambda node=node: is_named(node), "the near node is named", 30)
-            judge("why", api(node, "why?key=rare"))
         region.close()
 
 

@@ -6,6 +6,7 @@ from pathlib import Path
 import pytest
 
 from blackbox.cluster import Cluster, Node
+from blackbox.near import NearNode
 from blackbox.waiting import wait_until
 
 
@@ -32,11 +33,8 @@ def test_two_nodes_serve_after_a_kill_right_after_the_third_has_joined(victim: i
 
 
 def test_the_last_owner_stops_without_waiting_for_a_near_node(tmp_path: Path) -> None:
-    with Cluster([1]) as cluster:
+    with Cluster([1]) as cluster, NearNode(cluster.nodes[0].name, tmp_path / "near.sock"):
         owner = cluster.nodes[0]
-        flags = ["--weight", "0", "-s", str(tmp_path / "near.sock"), "--peer-listen", "127.0.0.1:0"]
-        cluster.nodes.append(Node("-t", "1", "--node-name", "near", "--join", owner.peer, *flags))
-        wait_until(lambda: "near" in [m["name"] for m in owner.verb("members")["members"] if m["in_ring"]], "it joins")
         owner.process.terminate()
         # A node that waits for the cluster to let it go gives up after 8 s.
         assert owner.process.wait(timeout=6) == 0

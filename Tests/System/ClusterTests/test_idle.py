@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from blackbox.cluster import Cluster, Node
+from blackbox.cluster import Cluster
 from blackbox.pausing import pause, resume
 from blackbox.servers import Server
 from blackbox.threads import loops, stopped
@@ -77,27 +77,3 @@ def test_a_resting_loop_that_does_not_wake_is_hung() -> None:
 def test_a_resting_node_closes_idle_connections() -> None:
     with Server("kiln", "-t", "64", "--idle-timeout", "5") as node, node.connect(timeout=14) as client:
         assert client.read_to_end() == b""
-
-
-def test_near_nodes_are_linked_only_while_they_ask_each_other(tmp_path: Path) -> None:
-    def start(name: str) -> Node:
-        flags = ["-t", "2", "-m", "8", "--weight", "0", "--near-memory", "4", "-s", str(tmp_path / f"{name}.sock")]
-        node = Node(*flags, "--node-name", name, "--peer-listen", "127.0.0.1:0", "--join", cluster.nodes[0].peer)
-        stack.callback(node.stop)
-        wait_until(lambda: "serving on" in node.log(), node.log, 60)
-        return node
-
-    def links_to(node: Node) -> set[str]:
-        rows = [line.split() for line in Path("/proc/net/tcp").read_text().splitlines()[1:]]
-        return {row[1] for row in rows if row[2].endswith(f":{node.peer_port:04X}") and row[3] == "01"}
-
-    with Cluster([1]) as cluster, ExitStack() as stack:
-        first, *others = [start(f"near{number}") for number in range(4)]
-        # One link comes from the owner's loop, and one from its control thread. Gossip may add one
-        # from each other near node; their loops would add two each.
-        wait_until(lambda: len(links_to(first)) >= 2, "the owner links to a near node")
-        before = links_to(first)
-        wait_until(lambda: others[0].verb("hotkeys")["silent"] == [], "all nodes answer")
-        opened = links_to(first) - before
-        wait_until(lambda: opened - links_to(first), "the link of the query closes")
-        wait_until(lambda: len(links_to(first)) <= 2 + len(others), "no near node's loop links to another")

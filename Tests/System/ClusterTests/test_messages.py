@@ -56,7 +56,7 @@ def complaint(code: int, *words: str) -> str:
         (["stop"], "did you mean leave?"),
         (["members", "--json"], "did you mean -o json?"),
         (["serve", "--memory", "64"], "Did you mean '--memory-limit'?"),
-        (["near", "--join", "127.0.0.1:1", "--memory", "64"], "Did you mean '--memory-limit'?"),
+        (["near", "127.0.0.1:1", "--memory", "64"], "Did you mean '--memory-limit'?"),
         (["hotkeys", "--history", "16m"], "from 1s through 15m"),
         (["get", "--encoded", "%00" * 187], "at most 186 bytes"),
     ],
@@ -72,7 +72,7 @@ def test_too_many_prefixes_are_counted(option: str, value: str) -> None:
 
 
 def test_a_near_node_takes_the_options_of_serve_and_checks_them_first(tmp_path: Path) -> None:
-    near = ["near", "--join", "127.0.0.1:1", "-s", str(tmp_path / "near.sock"), "--log-format", "text"]
+    near = ["near", "127.0.0.1:1", "-s", str(tmp_path / "near.sock"), "--log-format", "text"]
     assert "--near-memory (in MiB) is 99999999" in complaint(78, *near, "--near-memory", "99999999")
     assert "USAGE: kiln near" in run_kiln("near", "--help").stdout
 

@@ -1,4 +1,4 @@
-"""Copies that programs read from memory, which a node of weight 0 shares with them: never older than the last write."""
+"""Copies that programs read from memory, which a near node shares with them: never older than the last write."""
 
 import re
 import subprocess
@@ -21,10 +21,9 @@ NEAR = 3
 
 
 class NearCluster(Cluster):
-    """Three owners, and a near node, which connects like a client unless it `is_member`."""
+    """Three owners, and a near node."""
 
-    def __init__(self, folder: Path, *near_flags: str, threads: int = 1, login: bytes = b"", is_member: bool = False):
-        self.is_member = is_member
+    def __init__(self, folder: Path, *near_flags: str, threads: int = 1, login: bytes = b""):
         self.path = folder / "near.sock"
         self._near_flags = near_flags
         self._login = login  # For clients of the near node.
@@ -34,19 +33,18 @@ class NearCluster(Cluster):
         if number != NEAR:
             return Node(*flags)
         flags = [*flags, "-s", str(self.path), "-a", "777", "--near-memory", "8"]
-        if not self.is_member:
-            for option in ("--join", "--peer-listen"):
-                del flags[flags.index(option) : flags.index(option) + 2]
-            flags += ["--servers", ",".join(node.name for node in self.nodes[:NEAR])]
+        for option in ("--join", "--peer-listen"):
+            del flags[flags.index(option) : flags.index(option) + 2]
+        flags += ["--servers", ",".join(node.name for node in self.nodes[:NEAR])]
         return Node(*flags, *self._near_flags, login=self._login)
 
     def live(self) -> list[Node]:
         """Returns the members that are running."""
-        return [node for node in self.nodes[: NEAR + self.is_member] if node.is_running()]
+        return [node for node in self.nodes[:NEAR] if node.is_running()]
 
     def await_ring(self, count: int) -> float:
         """Waits until `count` nodes serve, of which the near node is one."""
-        seconds = super().await_ring(count - (not self.is_member))
+        seconds = super().await_ring(count - 1)
         near = self.nodes[NEAR]
         epoch = self.live()[0].statistics("cluster")["cluster_installed_epoch"]
 
@@ -105,17 +103,16 @@ def test_what_is_read_once_is_in_memory_from_then_on(cluster: NearCluster) -> No
         region.close()
 
 
-def test_nobody_else_is_sent_to_a_near_member_or_misses_it(tmp_path: Path) -> None:
-    with NearCluster(tmp_path, is_member=True) as cluster:
-        ports = sorted(node.port for node in cluster.nodes[:NEAR])
-        for node in cluster.nodes:
-            with node.connect() as connection:
-                listing = connection.ask(b"config get cluster\r\n", b"END\r\n").decode()
-                assert sorted(int(port) for port in re.findall(r"\|(\d+)[ \n]", listing)) == ports
-        # The alert on missing members goes by this figure.
-        url = f"http://127.0.0.1:{cluster.nodes[0].http_port}/metrics"
-        with urllib.request.urlopen(url, timeout=20) as reply:
-            assert b'kiln_members{state="alive"} 3\n' in reply.read()
+def test_no_client_is_sent_to_a_near_node_and_no_alert_counts_it(cluster: NearCluster) -> None:
+    ports = sorted(node.port for node in cluster.nodes[:NEAR])
+    for node in cluster.nodes:
+        with node.connect() as connection:
+            listing = connection.ask(b"config get cluster\r\n", b"END\r\n").decode()
+            assert sorted(int(port) for port in re.findall(r"\|(\d+)[ \n]", listing)) == ports
+    # The alert on missing members goes by this figure.
+    url = f"http://127.0.0.1:{cluster.nodes[0].http_port}/metrics"
+    with urllib.request.urlopen(url, timeout=20) as reply:
+        assert b'kiln_members{state="alive"} 3\n' in reply.read()
 
 
 def test_no_read_is_older_than_the_last_answered_write(cluster: NearCluster) -> None:

@@ -14,7 +14,7 @@ from bench import end_of, start, wait_for_reads
 from blackbox.certificates import tls_options
 from blackbox.cluster import Cluster, Node, run_kiln
 from blackbox.lasting import LastingCluster
-from blackbox.near import NearMember, NearNode
+from blackbox.near import NearNode
 from blackbox.pausing import pause, resume
 from blackbox.restarting import InstalledCluster, restart
 from blackbox.servers import Server, kiln_binary
@@ -180,20 +180,16 @@ def test_a_slow_reader_keeps_the_replies_of_other_nodes():
                 assert [slow.read_line() for _ in range(3)] == [header, value, b"END"]
 
 
-@pytest.mark.parametrize("is_member", [False, True], ids=["guest", "member"])
-def test_a_near_node_restarts_and_waits_for_members_that_do(tmp_path, is_member):
+def test_a_near_node_restarts_and_waits_for_members_that_do(tmp_path):
     path = tmp_path / "near.sock"
-    with (
-        Cluster([1, 1]) as cluster,
-        NearMember(cluster.nodes[0].peer, path) if is_member else NearNode(cluster.nodes[0].name, path),
-    ):
+    with Cluster([1, 1]) as cluster, NearNode(cluster.nodes[0].name, path):
         connections = [Connection(str(path)), cluster.nodes[1].connect()]
         fill(connections[0])
         assert missing(connections[0]) == []
         with Counting(connections) as counting:
             restart(str(path))
             report = restart_all(cluster.nodes[0])
-        assert (len(report["nodes"]), len(report["skipped"])) == (2, int(is_member))
+        assert (len(report["nodes"]), len(report["skipped"])) == (2, 0)
         counting.assert_exact()
 
 

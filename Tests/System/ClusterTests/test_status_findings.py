@@ -11,7 +11,6 @@ import pytest
 
 from blackbox.certificates import Authority, tls_options
 from blackbox.cluster import Cluster, Node, run_kiln
-from blackbox.near import NearMember
 from blackbox.recommended import RecommendedCluster
 from blackbox.servers import Server
 from blackbox.status import await_finding, findings
@@ -83,18 +82,6 @@ def test_near_nodes_are_counted(recommended: Recommended) -> None:
         await_finding(cluster.nodes[0], "ok serving", "with 2 near nodes.")
         near_nodes[0].stop()
         await_finding(cluster.nodes[0], "ok serving", "with 1 near node.")
-
-
-def test_near_members_are_counted_and_missed_only_after_a_crash(tmp_path: Path) -> None:
-    with Cluster([1]) as cluster, NearMember(cluster.nodes[0].peer, tmp_path / "a", "--node-name", "web1") as near:
-        owner = cluster.nodes[0]
-        with NearMember(owner.peer, tmp_path / "b", "--node-name", "web2"):
-            await_finding(owner, "ok serving", "with 2 near nodes.")
-        await_finding(owner, "ok serving", "with 1 near node.")
-        near.process.kill()
-        await_finding(owner, "warning serving: 1 near node vanished: web1.", "kiln forget web1")
-        owner.verb("forget web1")
-        await_finding(owner, "ok serving: The node is serving.")
 
 
 @pytest.fixture

@@ -7,7 +7,7 @@ from contextlib import ExitStack
 from blackbox.certificates import Authority
 from blackbox.cluster import Cluster, run_kiln
 from blackbox.guests import PASSWORD, PATIENCE_SECONDS, Guest, SecureCluster, store, write_secret
-from blackbox.near import NearMember, accepts
+from blackbox.near import NearNode, accepts
 from blackbox.pausing import pause, resume
 from blackbox.waiting import wait_until
 from blackbox.wire import Connection
@@ -52,11 +52,11 @@ def test_it_starts_in_an_outage_and_after_its_listed_node_is_retired(recommended
         cluster.start_near_node(machine).await_serving()
 
 
-def test_a_member_that_cannot_join_answers_too(tmp_path):
+def test_it_answers_while_its_server_is_silent(tmp_path):
     path = tmp_path / "near.sock"
     with (
         socket.create_server(("127.0.0.1", 0)) as silent,
-        NearMember(f"127.0.0.1:{silent.getsockname()[1]}", path, awaits_serving=False),
+        NearNode(f"127.0.0.1:{silent.getsockname()[1]}", path, awaits_serving=False),
     ):
         wait_until(lambda: accepts(path), "the socket opens", PATIENCE_SECONDS)
         with Connection(str(path), PATIENCE_SECONDS) as connection:

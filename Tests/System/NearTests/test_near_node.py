@@ -178,4 +178,4 @@ def test_a_node_without_room_for_its_memory_says_how_much_it_wants(cluster: Clus
 def test_without_a_cluster_it_says_what_is_missing() -> None:
     environment = {name: value for name, value in os.environ.items() if not name.startswith("KILN_")}
     done = subprocess.run([kiln_binary(), "near"], env=environment, capture_output=True, text=True, timeout=20)
-    assert done.returncode == 64 and "--join" in done.stderr
+    assert done.returncode == 64 and "--servers" in done.stderr

@@ -24,7 +24,7 @@ await() { for _ in {1..100}; do ask "$@" && return; sleep 0.2; done; false; }
 
 dpkg -i /root/former.deb
 echo 'data-dir = /var/lib/kiln/node' >>/etc/kiln/kiln.conf
-echo 'join = 127.0.0.1:21211' >>/etc/kiln/near.conf
+echo 'servers = 127.0.0.1' >>/etc/kiln/near.conf
 systemctl start kiln
 exec 3<>/dev/tcp/127.0.0.1/11211
 await 'set item 0 0 4\r\nkept' STORED

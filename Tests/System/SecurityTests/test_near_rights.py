@@ -10,7 +10,8 @@ from pathlib import Path
 import pytest
 
 from blackbox.cluster import Cluster, run_kiln
-from blackbox.near import NearMember
+from blackbox.guests import write_secret
+from blackbox.near import NearNode
 from blackbox.restarting import InstalledCluster
 from blackbox.waiting import wait_until
 from blackbox.wire import Connection
@@ -39,25 +40,40 @@ def is_accepted(connection, command=CHANGE):
 
 @contextmanager
 def near_node(owner, settings=""):
-    """Yields a near member with its socket's path and its TCP address."""
+    """Yields a near node with its socket's path and its TCP address."""
     with tempfile.TemporaryDirectory() as name:
         folder = Path(name)
         folder.chmod(0o711)
         (folder / "near.conf").write_text(f"ports-file = {folder / 'ports'}\n{settings}")
         flags = ("--config", folder / "near.conf", "-a", "777", "--near-memory", "8", "--node-name", folder.name)
-        with NearMember(owner.peer, folder / "near.sock", *flags) as near:
+        with NearNode(owner.name, folder / "near.sock", *flags) as near:
             port = int(re.findall(r"client (\d+)", (folder / "ports").read_text())[0])
             yield near, str(folder / "near.sock"), ("127.0.0.1", port)
 
 
 @pytest.fixture(scope="module")
-def owner():
-    with Cluster([1]) as cluster:
+def folder(tmp_path_factory):
+    return tmp_path_factory.mktemp("accounts")
+
+
+@pytest.fixture(scope="module")
+def owner(folder):
+    """A node with the administrator's account `boss`, and optional logins."""
+    password = str(write_secret(folder / "password", "secret"))
+    line = run_kiln("auth", "hash", "boss", "--rights", "all", "--password-file", password).stdout
+    users = write_secret(folder / "users", line)
+    with Cluster([1], "--auth-file", str(users), "--auth-mode", "prefer", "--insecure") as cluster:
         yield cluster.nodes[0]
 
 
-def test_an_application_uses_the_cache_but_does_not_administer(owner):
-    with near_node(owner) as (near, path, port):
+@pytest.fixture
+def as_boss(folder):
+    """The settings of a near node whose own account may do everything, so that only the near node can refuse."""
+    return f"account = boss\npassword-file = {folder / 'password'}\n"
+
+
+def test_an_application_uses_the_cache_but_does_not_administer(owner, as_boss):
+    with near_node(owner, as_boss) as (near, path, port):
         for address in (path, port):
             with connect_as(APPLICATION, address) as application, connect_as(0, address) as root:
                 assert application.set(b"k", b"v") == b"STORED"
@@ -74,8 +90,8 @@ def test_an_application_uses_the_cache_but_does_not_administer(owner):
             assert f"command `kiln outage-answers soft` from a client at {place} (uid 0)" in log
 
 
-def test_a_setting_trusts_all_local_users_as_an_owner_does(owner):
-    with near_node(owner, "local-admins = all\n") as (_, path, port):
+def test_a_setting_trusts_all_local_users_as_an_owner_does(owner, as_boss):
+    with near_node(owner, f"{as_boss}local-admins = all\n") as (_, path, port):
         for address in (path, port, owner.address):
             with connect_as(APPLICATION, address) as application:
                 assert is_accepted(application), address
@@ -96,7 +112,9 @@ def test_the_owners_restrictions_hold_on_a_near_node(monkeypatch):
 
             assert b"names are redacted" in connection.ask_line(b"kiln usage\r\n")
             assert connection.set(b"secret:1", b"v") == b"STORED"
-            assert is_accepted(connection, b"kiln hotkeys pin secret:1 copies=2\r\n")
+            # The near node logs this command, although it has no account with which the owner would accept it.
+            assert b"lacks the right admin" in connection.ask_line(b"kiln hotkeys pin secret:1 copies=2\r\n")
+            owner.verb("hotkeys pin secret:1 copies=2")
 
             def hot_keys():
                 assert all(connection.get(b"secret:1") == b"v" for _ in range(50))
@@ -115,12 +133,12 @@ def test_the_owners_restrictions_hold_on_a_near_node(monkeypatch):
             assert connection.ask_line(b"flush_all\r\n") == b"OK"
 
 
-def test_an_account_needs_the_admin_right(owner, tmp_path, monkeypatch):
+def test_an_account_needs_the_admin_right(owner, as_boss, tmp_path, monkeypatch):
     monkeypatch.setenv("KILN_PASSWORD", "secret")
     users = tmp_path / "users"
     users.touch(0o600)
     users.write_text("app:secret\n" + run_kiln("auth", "hash", "boss", "--rights", "all").stdout)
-    with near_node(owner, f"auth-file = {users}\ninsecure = true\n") as (near, path, _):
+    with near_node(owner, f"{as_boss}auth-file = {users}\ninsecure = true\n") as (near, path, _):
         for name in (b"app", b"boss"):
             with connect_as(APPLICATION, path) as connection:
                 assert connection.set(b"login", name + b" secret") == b"STORED"

@@ -9,7 +9,7 @@ import pytest
 
 from blackbox.cluster import run_kiln
 from blackbox.exits import has_succeeded
-from blackbox.near import NearMember
+from blackbox.near import NearNode
 from blackbox.restarting import InstalledCluster, InstalledServer, refusal, restart
 from blackbox.servers import LOGIN, REPOSITORY
 from blackbox.waiting import wait_until
@@ -50,11 +50,11 @@ def reload(node, settings, **modes):
 @pytest.mark.timed  # A reply that takes 0.4 s becomes a miss, and a restart that takes 2 s counts as a crash.
 def test_a_loaded_cluster_follows_the_page(tmp_path, lines, authority, monkeypatch):
     path, near_settings = tmp_path / "near.sock", tmp_path / "near.conf"
-    near_settings.write_text("insecure = true\n")
+    near_settings.touch()
+    write(tmp_path / "password", PASSWORD)
     flags = ("--config", near_settings, "--node-name", "near", "--near-memory", "8")
-    with InstalledCluster([1, 1, 1], "--insecure") as cluster, NearMember(cluster.nodes[0].peer, path, *flags):
+    with InstalledCluster([1, 1, 1], "--insecure") as cluster, NearNode(cluster.nodes[0].name, path, *flags):
         nodes = cluster.nodes
-        cluster.await_ring(4)
 
         def connectors():
             return [*(node.connect for node in nodes), lambda: Connection(str(path))]
@@ -78,9 +78,6 @@ def test_a_loaded_cluster_follows_the_page(tmp_path, lines, authority, monkeypat
             done = run_kiln("restart", "--all", "--server", nodes[0].name, timeout=300)
             assert done.returncode == 0, done.stdout + done.stderr
             old_clients = ("no_login:127.0.0.1", "no_tls:127.0.0.1")
-            await_list("no_peer_tls:near", *old_clients)
-            near_settings.write_text("".join(["insecure = true\n", *lines[:2]]))
-            restart(str(path))
             await_list(*old_clients)
 
             for node in nodes:
@@ -89,14 +86,17 @@ def test_a_loaded_cluster_follows_the_page(tmp_path, lines, authority, monkeypat
             work()
             await_list(*old_clients)
             applications[1].connectors = connectors()
+            work()
+            await_list(*old_clients)
+            near_settings.write_text(
+                f"account = {USER}\npassword-file = {tmp_path / 'password'}\nca-file = {authority.certificate}\n"
+            )
+            restart(str(path))
             await_list()
 
             for node in nodes:
                 reload(node, required(lines), peer_tls_mode="require", auth_mode="require", tls_mode="require")
                 work()
-            near_settings.write_text(lines[0])
-            restart(str(path))
-            work()
         finally:
             for application in applications:
                 application.is_done = True

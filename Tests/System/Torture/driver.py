@@ -135,7 +135,6 @@ def parser(description: str | None, faults: Collection[str]) -> argparse.Argumen
     parser.add_argument("--seed", type=int, default=int.from_bytes(os.urandom(4)))
     parser.add_argument("--fault", action="append", choices=[*faults, CROSS], help="only this one; may be given again")
     parser.add_argument("--follow", action="store_true", help="clients hash, and change their hash (short timers only)")
-    parser.add_argument("--near-members", action="store_true", help="near nodes join the cluster, as with --join")
     parser.add_argument("--unsafe", default="", help="promises that nodes break on purpose (NodeTransport/UnsafeSwitches)")
     parser.add_argument("--keep", type=Path, help="folder for the histories and logs of a failure")
     parser.add_argument(

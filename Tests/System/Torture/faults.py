@@ -164,7 +164,7 @@ def delay(world: World, draw: random.Random) -> Iterator[str]:
 
 def wall_off(world: World, draw: random.Random) -> Iterator[str]:
     """A guest cannot reach one owner, not even through another, because that one takes no new peer connections."""
-    guest, owner = draw.choice(world.guests), draw.randrange(len(world.members))
+    guest, owner = draw.choice(world.near), draw.randrange(len(world.members))
     rule = "add rule inet cut input tcp dport 21211 tcp flags & (syn | ack) == syn drop"
     subprocess.run(["ip", "netns", "exec", world.network.names[owner], "nft", rule], check=True)
     world.network.cut([guest], [owner])
@@ -183,7 +183,7 @@ def lock_out(world: World, draw: random.Random) -> Iterator[str]:
     users.write_text(accounts)
     assert ask(world.nodes[owner], b"refresh_certs") == b"OK"
     # A reload ends the guests' backoff, which may be as long as the time that the cluster has to heal.
-    for guest in world.guests:
+    for guest in world.near:
         world.nodes[guest].process.send_signal(signal.SIGHUP)
 
 

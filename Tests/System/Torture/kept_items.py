@@ -51,7 +51,7 @@ def skip_files(world: World, draw: random.Random) -> Iterator[str]:
 
 def restart_all(world: World, draw: random.Random) -> None:
     """Starts all members in a random order, and then the guests, whose start waits for a cluster."""
-    for number in [*draw.sample(range(len(world.members)), len(world.members)), *world.guests]:
+    for number in [*draw.sample(range(len(world.members)), len(world.members)), *world.near]:
         world.restart(number)
 
 

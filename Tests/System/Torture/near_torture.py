@@ -166,7 +166,7 @@ class NearTorture(Driver):
         self.say(f"seed {self.options.seed}, {OWNERS} owners, {NEAR_NODES} near nodes with {PROGRAMS} programs each")
         with (
             tempfile.TemporaryDirectory() as folder,
-            World(OWNERS + NEAR_NODES, near=NEAR_NODES, near_members=self.options.near_members) as world,
+            World(OWNERS + NEAR_NODES, near=NEAR_NODES) as world,
         ):
             board = Board(Path(folder) / "board", NEAR_NODES, PROGRAMS)
             pin_keys(world)

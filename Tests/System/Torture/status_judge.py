@@ -83,7 +83,7 @@ class StatusJudge:
         ]
 
     def _watch(self, done: Event) -> None:
-        cut_off_at = dict.fromkeys(self.world.guests, 0.0)
+        cut_off_at = dict.fromkeys(self.world.near, 0.0)
         while not done.wait(1):
             cut_off_at |= {number: time.monotonic() for number in cut_off_at if not self.reaches_an_owner(number)}
             began = time.monotonic()
@@ -96,7 +96,7 @@ class StatusJudge:
                 if warnings is None or not self.world.broken_since < began - PERIOD_SECONDS:
                     continue
                 self.judged += 1
-                self.judged_for_guests += number not in self.world.guests and set(failing) <= set(self.world.guests)
+                self.judged_for_guests += number not in self.world.near and set(failing) <= set(self.world.near)
                 if not warnings:
                     reason = f"it says OK, although requests fail on the nodes {failing}"
                     self.violations.append(Violation(Kind.WRONG_STATUS, f"n{number}", reason, []))
@@ -115,7 +115,7 @@ class StatusJudge:
 
     def probing_guests(self) -> AbstractContextManager[None]:
         """Keeps writing through each guest, because the clients may all use other nodes for a whole period."""
-        return _running(self._probe, [(number,) for number in self.world.guests])
+        return _running(self._probe, [(number,) for number in self.world.near])
 
     def await_health(self) -> float | None:
         """Returns the time that all nodes of a healed cluster took to say OK; None if it was too long."""

@@ -52,10 +52,9 @@ def test_a_short_torture_with_backups(tmp_path: Path) -> None:
     assert "120 protected items were checked" in output
 
 
-@pytest.mark.parametrize("kind", [(), ("--near-members",)], ids=["guest", "member"])
-def test_a_short_torture_with_a_crossing_and_a_near_node(tmp_path: Path, kind: tuple[str, ...]) -> None:
+def test_a_short_torture_with_a_crossing_and_a_near_node(tmp_path: Path) -> None:
     """The cluster follows clients that hash, and nodes restart in place meanwhile."""
-    output = torture(tmp_path, "--time", "0", "--near", "1", *kind, "--fault", "cross", "--fault", "restart-in-place")
+    output = torture(tmp_path, "--time", "0", "--near", "1", "--fault", "cross", "--fault", "restart-in-place")
     assert re.search(r" [1-9]\d* crossings", output)
     assert "faults: 1 cross, 1 restart-in-place" in output
 

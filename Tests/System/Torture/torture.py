@@ -26,7 +26,7 @@ CHAPTER_FAULTS = 4
 
 def faults_of(options: argparse.Namespace) -> dict:
     """Returns the faults that apply to nodes with these options."""
-    faults = FAULTS | (GUEST_FAULTS if options.near and not options.near_members else {})
+    faults = FAULTS | (GUEST_FAULTS if options.near else {})
     return faults | (MEMORY_FILE_FAULTS if options.memory_file else {}) | (SAVE_TO_FAULTS if options.save_to else {})
 
 
@@ -48,7 +48,6 @@ class Torture(Driver):
         with World(
             count,
             near=options.near,
-            near_members=options.near_members,
             threads=options.threads,
             has_memory_files=options.memory_file,
             saves=options.save_to,
@@ -147,7 +146,7 @@ class Torture(Driver):
                     self.say(f"all nodes say OK after {seconds:.1f} s")
                 self.end_chapter(clients)
         self.say(f"{judge.judged} answers of kiln status were judged while requests failed")
-        if world.guests:
+        if world.near:
             self.say(f"{judge.judged_for_guests} of them came from owners while only a guest's requests failed")
         for name in self.unjudged:
             self.say(f"no owner's status was judged during {name}")
@@ -209,11 +208,9 @@ def main(arguments: list[str]) -> int:
     words.add_argument("--backups", action="store_true", help="all keys are backed up, and must survive one machine's faults")
     words.add_argument("--long-faults", type=int, default=0, help="judge kiln status, and end with this many long faults")
     options = parse(words, arguments)
-    if options.near and options.near_members and (options.memory_file or options.save_to):
-        words.error("--near-members cannot be combined with --memory-file or --save-to, whose faults stop all nodes")
     for fault in set(options.fault or []) - {*faults_of(options), CROSS}:
         if fault in GUEST_FAULTS:
-            words.error(f"--fault {fault} needs --near without --near-members")
+            words.error(f"--fault {fault} needs --near")
         words.error(f"--fault {fault} needs {'--save-to' if fault in SAVE_TO_FAULTS else '--memory-file'}")
     set_switches(options)
     return Torture(options).run()

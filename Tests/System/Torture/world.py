@@ -47,7 +47,6 @@ class World(RecommendedCluster):
         threads: int = 2,
         memory: int = 64,
         near: int = 0,
-        near_members: bool = False,
         has_memory_files: bool = False,
         saves: bool = False,
         backs_up: bool = False,
@@ -59,8 +58,6 @@ class World(RecommendedCluster):
             sys.exit(f"the torture tests cannot run here: {reason}")
         self.clock_seconds = dict.fromkeys(range(count), 0)
         self.near = range(count - near, count)
-        #: The near nodes that connect like clients, and the number of their processes so far.
-        self.guests = range(0) if near_members else self.near
         #: True if the memory files are in a directory, where a process that does not use one leaves it alone.
         self.has_memory_files = has_memory_files
         self.saves = saves
@@ -105,27 +102,21 @@ class World(RecommendedCluster):
         return super().launch(number, flags)
 
     def _start_near_node(self, number: int) -> Node:
-        machine, flags = self.machines[f"n{number}"], ["-t", str(self.threads), "--near-memory", "8"]
-        if number in self.guests:
-            flags += ["--node-name", f"n{number}"]
-        else:
-            owners = ",".join(node.peer for node in self.nodes[: self.near.start])
-            key = self.machines["n0"].settings.with_name("cluster.key")
-            machine.settings.write_text(f"join = {owners}\ncluster-key-file = {key}\n")
-        near = self.start_near_node(machine, *flags)
+        flags = ["-t", str(self.threads), "--near-memory", "8"]
+        near = self.start_near_node(self.machines[f"n{number}"], *flags)
         near.await_serving()
         return near
 
     @property
     def members(self) -> list[Node]:
-        return [node for number, node in enumerate(self.nodes) if number not in self.guests]
+        return [node for number, node in enumerate(self.nodes) if number not in self.near]
 
     def live(self) -> list[Node]:
         """Returns the members that are running."""
         return [node for node in self.members if node.is_running()]
 
     def await_ring(self, count: int) -> float:
-        return super().await_ring(count - len(self.guests))
+        return super().await_ring(count - len(self.near))
 
     def restart(self, number: int) -> None:
         node = self.nodes[number]
@@ -194,12 +185,11 @@ class World(RecommendedCluster):
                 numbers = connection.statistics("cluster")
             if int(numbers["cluster_serve_lease_ms"]) <= 0:
                 return False
-            if number in self.guests:
+            if number in self.near:
                 epochs.add(int(numbers["cluster_installed_epoch"]))
                 continue
             answer = node.verb("members")
-            # Of a near node that was killed nothing is missed.
-            members = [one for one in answer["members"] if one["weight"] > 0 or one["state"] == "alive"]
+            members = answer["members"]
             if any(not member["in_ring"] or member["state"] != "alive" for member in members):
                 return False
             if len(members) != len(self.members) or numbers["cluster_settled_epoch"] != str(answer["epoch"]):
