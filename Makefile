@@ -112,7 +112,7 @@ fuzz-night:  ## run a billion fuzzer executions; takes a weekend
 
 ##@ Benchmarks
 
-bench:  ## benchmark Kiln against memcached
+bench:  ## run the benchmarks that have no page, such as instructions and memory; ARGS=tls runs one
 	scripts/bench $(ARGS)
 
 figures:  ## record every figure of the README in Benchmarks/Results; ARGS=pool records one page

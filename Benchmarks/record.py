@@ -22,8 +22,8 @@ from pathlib import Path
 
 REPOSITORY = Path(__file__).resolve().parents[1]
 RESULTS = REPOSITORY / "Benchmarks/Results"
-#: Options of the benchmark scripts that would make the recorded commit, peer or result wrong.
-FORBIDDEN_OPTIONS = ("--ours", "--peer", "--markdown")
+#: Options of the benchmark scripts that would make the recorded commit or result wrong.
+FORBIDDEN_OPTIONS = ("--ours", "--markdown")
 
 
 class BenchmarkFailed(Exception):
@@ -80,9 +80,7 @@ def run(name: str, command: list[str], directory: Path, memcached: str | None) -
         page = Path(folder) / f"{name}.md"
         environment = {**os.environ, "BENCH_MARKDOWN": str(page), "SWIFT_BACKTRACE": "enable=no"}
         if memcached:
-            # Cluster benchmarks start whichever `memcached` comes first on the path.
-            (Path(folder) / "memcached").symlink_to(memcached)
-            environment |= {"PATH": f"{folder}:{os.environ['PATH']}", "MEMCACHED_BINARY": memcached}
+            environment["MEMCACHED_BINARY"] = memcached
         try:
             done = subprocess.run(command, cwd=REPOSITORY, env=environment, stdout=subprocess.PIPE, text=True)
         except OSError as error:
@@ -147,7 +145,7 @@ def main() -> int:
     if not options.command:
         parser.error("the benchmark's command is missing")
     if any(word.partition("=")[0] in FORBIDDEN_OPTIONS for word in options.command):
-        parser.error(f"{', '.join(FORBIDDEN_OPTIONS)} cannot be recorded; set KILN_BINARY or MEMCACHED_BINARY")
+        parser.error(f"{', '.join(FORBIDDEN_OPTIONS)} cannot be recorded; set KILN_BINARY to measure another build")
     try:
         return record(options.name, options.command, options.directory, *choose_programs(parser, options))
     except BenchmarkFailed as failure:

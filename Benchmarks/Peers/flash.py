@@ -17,16 +17,15 @@ from pathlib import Path
 sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
 sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "Tests/Support"))
 from blackbox.disks import can_stall, stalled_flash
-from common.costs import bench, run_load
+from blackbox.servers import Server
+from common.costs import GENERATOR_CPUS, KINDS, bench, pinned, run_load
 from common.flash_loads import EARLY_COMPACTION, LOADS, REWRITTEN_FILES, Load, Writer
 from common.page import show_table, write_page
-from common.report import add_markdown_option, arguments, in_turn, progress
-from common.servers import Server
+from common.report import arguments, in_turn, progress
 from common.targets import Verdict, at_most, conclude
-from Peers.miss_ratio import Workload, popular
-from Peers.traces import CREDITS, TRACES, read_keys, reads
+from common.traces import CREDITS, TRACES, read_keys, reads
+from common.workloads import Workload, popular
 
-SERVER_CPUS, GENERATOR_CPUS = {0}, {1}
 MEMORY_MIB, FILE_MIB, VALUE_BYTES, KEY_BYTES = 256, 2_048, 16 << 10, 24
 #: The least memory with which extstore keeps its own buffers, and a file of eight times that.
 SMALL_MIB = (64, 512)
@@ -37,18 +36,17 @@ Result = tuple[list[str], list[Verdict]]
 
 @contextmanager
 def started(
-    program: str, sizes: tuple[int, int], options: argparse.Namespace, *flags: str
+    kind: str, sizes: tuple[int, int], options: argparse.Namespace, *flags: str
 ) -> Iterator[tuple[Server, Path]]:
     """Starts a server with this memory and a new file of this size."""
     with tempfile.TemporaryDirectory(dir=options.directory) as folder:
         path = Path(folder) / "flash"
-        extra = ("-o", f"ext_path={path}:{sizes[1]}m", *flags)
-        with Server(program, program, memory_mb=sizes[0], cpus=SERVER_CPUS, extra=extra) as server:
+        with pinned(kind, sizes[0], "-o", f"ext_path={path}:{sizes[1]}m", *flags) as server:
             yield server, path
 
 
 def count(server: Server, name: str) -> int:
-    return int(server.stats()[name])
+    return int(server.statistics()[name])
 
 
 def replay(server: Server, rows: list[tuple[str, int, int, int]]) -> tuple[float, int]:
@@ -57,7 +55,7 @@ def replay(server: Server, rows: list[tuple[str, int, int, int]]) -> tuple[float
         trace.write("op,key,size\n" + "".join(f"{op},key:{key:020},{size}\n" for op, key, size, _ in rows))
         trace.flush()
         sets, received = count(server, "cmd_set"), count(server, "bytes_read")
-        bench(f"127.0.0.1:{server.port}", ["--fill", "--clients", "4", "--trace", trace.name], GENERATOR_CPUS)
+        bench(server.name, ["--fill", "--clients", "4", "--trace", trace.name], GENERATOR_CPUS)
     # extstore counts a value that it has lost as a hit, so count the client's writes.
     sets = count(server, "cmd_set") - sets
     commands = (len(rows) + sets) * (KEY_BYTES + 6) + sets * 12
@@ -75,8 +73,8 @@ def missing(options: argparse.Namespace) -> Result:
     for name, (workload, sizes) in loads.items():
         progress(name)
         rows, misses, wear = list(workload(random.Random(1))), [], []
-        for program in (options.ours, options.peer):
-            with started(program, sizes, options) as (server, _):
+        for kind in KINDS:
+            with started(kind, sizes, options) as (server, _):
                 _, stored = replay(server, rows[: len(rows) // 4])
                 share, more = replay(server, rows[len(rows) // 4 :])
                 misses.append(share)
@@ -90,9 +88,9 @@ def missing(options: argparse.Namespace) -> Result:
     return [text, show_table(columns, table), CREDITS if options.traces else ""], verdicts
 
 
-def play(load: Load, share: float, program: str, options: argparse.Namespace) -> tuple[float, int]:
+def play(load: Load, share: float, kind: str, options: argparse.Namespace) -> tuple[float, int]:
     """Returns the share of the live keys that miss after a load, and the bytes that were written to the file."""
-    with started(program, load.sizes, options, *load.options) as (server, _):
+    with started(kind, load.sizes, options, *load.options) as (server, _):
         writer, keys = Writer(server, load.value_bytes, load.bytes_per_second), load.keys(share)
         writer.write(keys)
         if load.then:
@@ -107,7 +105,7 @@ def keeping(options: argparse.Namespace) -> Result:
     for name, load in LOADS.items():
         for share in (0.3, 0.5, 0.8):
             progress(f"{name}: {share:.0%}")
-            results = [play(load, share, program, options) for program in (options.ours, options.peer)]
+            results = [play(load, share, kind, options) for kind in KINDS]
             misses, written = zip(*results, strict=True)
             extra_misses.append(100 * (misses[0] - misses[1]))
             wear.append(written[0] / written[1])
@@ -131,7 +129,7 @@ def data(keys: int) -> list[str]:
 def store(server: Server, keys: int, bytes_per_second: float) -> None:
     """Stores each key once, at a fixed rate."""
     words = ["--ratio", "1:0", "--keys", "sequential", "--clients", "1", "--requests", str(keys)]
-    bench(f"127.0.0.1:{server.port}", [*data(keys), *words, "--rate", str(int(bytes_per_second / VALUE_BYTES))])
+    bench(server.name, [*data(keys), *words, "--rate", str(int(bytes_per_second / VALUE_BYTES))])
     time.sleep(1)
 
 
@@ -152,7 +150,7 @@ def cost_of_hit(server: Server, path: Path, keys: int, together: int, seed: int)
 
 def reading(options: argparse.Namespace) -> Result:
     keys, sizes = 100_000, (SMALL_MIB[0], FILE_MIB)
-    with started(options.ours, sizes, options) as ours, started(options.peer, sizes, options) as peer:
+    with started("kiln", sizes, options) as ours, started("memcached", sizes, options) as peer:
         for server, _ in (ours, peer):
             store(server, keys, 80e6)
         rows, verdicts = [], []
@@ -184,12 +182,12 @@ def write_rate(options: argparse.Namespace) -> float:
 
 def filling(options: argparse.Namespace) -> Result:
     keys, rate = 100_000, write_rate(options)
-    with Server("ours", options.ours, memory_mb=MEMORY_MIB) as plain:
+    with pinned("kiln", MEMORY_MIB) as plain:
         store(plain, keys // 4, rate / 2)
-        without = plain.memory_kib()
-    with started(options.ours, (MEMORY_MIB, FILE_MIB), options) as (server, _):
+        without = plain.status("VmRSS")
+    with started("kiln", (MEMORY_MIB, FILE_MIB), options) as (server, _):
         store(server, keys, rate / 2)
-        growth, stats = (server.memory_kib() - without) / 1_024, server.stats()
+        growth, stats = (server.status("VmRSS") - without) / 1_024, server.statistics()
     items, on_flash = int(stats["curr_items"]), int(stats["extstore_objects_used"])
     # An item in memory has a header of 16 bytes. The whole index counts for the items on flash.
     in_memory = (items - on_flash) * (16 + KEY_BYTES + VALUE_BYTES)
@@ -206,7 +204,7 @@ def filling(options: argparse.Namespace) -> Result:
 
 def memory_latency(server: Server, keys: int) -> float:
     """Returns the 99th percentile of hits from memory in microseconds, while other clients use the flash file."""
-    address, pace = f"127.0.0.1:{server.port}", ["--time", str(STALL_SECONDS), "--clients", "4", "--keys", "uniform"]
+    address, pace = server.name, ["--time", str(STALL_SECONDS), "--clients", "4", "--keys", "uniform"]
     with ThreadPoolExecutor() as pool:
         others = pool.submit(bench, address, [*data(keys), *pace, "--ratio", "1:1", "--rate", "400"], GENERATOR_CPUS)
         run = bench(address, [*SMALL_ITEMS, *pace, "--ratio", "0:1", "--rate", "2000"], GENERATOR_CPUS)
@@ -221,13 +219,13 @@ def stalling(options: argparse.Namespace) -> Result:
         return ["A stalled device was not measured, because that needs root and the blkio cgroup."], []
     keys = 20_000
     found: dict[bool, list[float]] = {False: [], True: []}
-    with started(options.ours, SMALL_MIB, options) as (server, path):
+    with started("kiln", SMALL_MIB, options) as (server, path):
         store(server, keys, 80e6)
-        bench(f"127.0.0.1:{server.port}", [*SMALL_ITEMS, "--load", "--ratio", "0:1", "--requests", "2000"])
+        bench(server.name, [*SMALL_ITEMS, "--load", "--ratio", "0:1", "--requests", "2000"])
         for pair in range(options.pairs):
             for is_stalled in in_turn([False, True], pair):
                 before = count(server, "get_aborted_extstore")
-                with stalled_flash(server.pid, path) if is_stalled else nullcontext():
+                with stalled_flash(server.process.pid, path) if is_stalled else nullcontext():
                     found[is_stalled].append(memory_latency(server, keys))
                 if is_stalled and count(server, "get_aborted_extstore") == before:
                     sys.exit("the device did not stall")
@@ -244,11 +242,11 @@ PLAYS = {"misses": missing, "keeps": keeping, "reads": reading, "fill": filling,
 
 
 def main() -> None:
-    parser = arguments(__doc__, pairs=5)
-    add_markdown_option(parser)
+    parser = arguments(__doc__)
+    parser.add_argument("--pairs", type=int, default=5, help="times that the servers are measured, in turn")
     parser.add_argument("--plays", nargs="+", choices=list(PLAYS), default=list(PLAYS), help="what to measure")
     parser.add_argument("--directory", default="/var/tmp", help="a folder on the device to measure")
-    parser.add_argument("--traces", type=Path, help="the folder of traces.py, to replay two of its traces too")
+    parser.add_argument("--traces", type=Path, help="a folder with public traces, to replay two of them too")
     parser.add_argument("--reads", type=int, default=1_000_000, help="the reads of each load")
     options = parser.parse_args()
     blocks, verdicts = ["Each server has one thread, one core, and its defaults."], []

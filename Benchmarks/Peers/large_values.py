@@ -1,24 +1,23 @@
 #!/usr/bin/env python3
 """CPU time and page faults for values from 1 kB to 1 MB, local and forwarded, next to memcached."""
 
-import argparse
 import statistics
 import sys
-import time
 from contextlib import ExitStack
 from dataclasses import dataclass
 from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
-from common.costs import Costs, run_load
+sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "Tests/Support"))
+from blackbox.cluster import Cluster
+from blackbox.servers import Server
+from common.costs import GENERATOR_CPUS, SERVER_CPUS, Costs, pinned, run_load
 from common.page import show_table, write_page
 from common.plot import write_plot
-from common.report import add_markdown_option, arguments, in_turn, progress
-from common.servers import Server
+from common.report import arguments, in_turn, progress
 from common.targets import at_most, conclude
 
 MEMORY_MB = 512
-SERVER_CPUS, GENERATOR_CPUS = {0}, {1}
 CLIENTS, WARMING_SECONDS = 8, 1.5
 SIZES = (1_000, 10_000, 60_000, 100_000, 300_000, 1_000_000)
 #: The bytes of all keys of one size, which is more than a CPU's caches hold.
@@ -47,24 +46,12 @@ def cases() -> list[Case]:
     return [*sized, Case("mixed sizes, full cache, 30 % sets", MIXED_SIZES, 8_000, "3:7", evicts=True)]
 
 
-def start(stack: ExitStack, options: argparse.Namespace) -> dict[str, list[Server]]:
+def start(stack: ExitStack) -> dict[str, list[Server]]:
     """Starts the servers of each way; clients connect to the first."""
-
-    def one(label: str, program: str, *extra: str, memory: int = MEMORY_MB) -> Server:
-        server = Server(label, program, memory_mb=memory, cpus=SERVER_CPUS, extra=extra)
-        stack.enter_context(server)
-        return server
-
-    member = ("--hot-keys", "off")
-    owner = one("owner", options.ours, *member, "--bootstrap-expect", "1")
-    entry = one("entry", options.ours, *member, "--weight", "0", "--join", f"127.0.0.1:{owner.port + 10_000}")
-    with entry.client() as client:
-        deadline = time.monotonic() + 30
-        while client.set(b"ready", b"1") != b"STORED":
-            if time.monotonic() > deadline:
-                sys.exit(f"the entry node does not serve:\n{entry.log()}")
-            time.sleep(0.1)
-    return {"peer": [one("peer", options.peer)], "local": [one("ours", options.ours)], "forwarded": [entry, owner]}
+    pair = Cluster([1, 0], "-m", str(MEMORY_MB), "--hot-keys", "off", disks=False, cpus=SERVER_CPUS)
+    owner, entry = stack.enter_context(pair).nodes
+    peer, local = (stack.enter_context(pinned(kind, MEMORY_MB)) for kind in ("memcached", "kiln"))
+    return {"peer": [peer], "local": [local], "forwarded": [entry, owner]}
 
 
 def measure(servers: list[Server], case: Case, seconds: float) -> Costs:
@@ -80,8 +67,8 @@ def store(servers: list[Server], case: Case) -> None:
 
 
 def main() -> None:
-    parser = arguments(__doc__, pairs=5)
-    add_markdown_option(parser)
+    parser = arguments(__doc__)
+    parser.add_argument("--pairs", type=int, default=5, help="times that the servers are measured, in turn")
     parser.add_argument("--seconds", type=float, default=1.0, help="measured time for each server in each round")
     parser.add_argument("--only", default="", help="measure only the cases with this in their name")
     options = parser.parse_args()
@@ -90,7 +77,7 @@ def main() -> None:
     for size in dict.fromkeys(case.size for case in chosen):
         # memcached moves memory between sizes only slowly, so each size gets new servers.
         with ExitStack() as stack:
-            ways = start(stack, options)
+            ways = start(stack)
             group = [case for case in chosen if case.size == size]
             for servers in ways.values():
                 store(servers, group[0])

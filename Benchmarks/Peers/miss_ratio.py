@@ -6,22 +6,24 @@ The first quarter of each workload is a warm-up, and is not counted.
 """
 
 import argparse
-import itertools
-import math
 import os
 import random
 import subprocess
 import sys
 import tempfile
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
+sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "Tests/Support"))
+from blackbox.servers import Server
+from common.costs import KINDS, cpu_seconds
 from common.page import show_table, write_page
-from common.report import add_markdown_option, arguments, progress
-from common.servers import Server
+from common.report import arguments, progress
 from common.targets import at_least, conclude, holds
+from common.traces import CREDITS, TRACES, read_keys, reads
+from common.workloads import Row, Workload, popular, spread, zipf
 
 MEMORY_MIB = 64
 FILL_MEMORY_MIB = 256
@@ -31,26 +33,8 @@ FILL_SIZES = (100, 1_000, 15_400, 16_400, 40_000, 140_000, 270_000, 1_000_000)
 ITEM_OVERHEAD_BYTES = 35
 # Kiln may have this many more misses per read than memcached.
 MISS_TOLERANCE = 0.01
-
-#: An operation, a key, the value's size and its time to live.
-Row = tuple[str, int, int, int]
-Workload = Callable[[random.Random], Iterator[Row]]
-
-
-def zipf(rng: random.Random, keys: int, requests: int) -> list[int]:
-    """Returns keys whose popularity falls with their rank to the power of 0.9."""
-    weights = list(itertools.accumulate(rank**-0.9 for rank in range(1, keys + 1)))
-    return rng.choices(range(keys), cum_weights=weights, k=requests)
-
-
-def spread(key: int, low: int, high: int) -> int:
-    """Returns a number that is fixed for the key, and log-uniform between the bounds over all keys."""
-    return int(low * math.pow(high / low, key * 0.6180339887 % 1))
-
-
-def popular(keys: int, requests: int, low: int, high: int) -> Workload:
-    """Returns reads of a fixed set of keys, with sizes between the bounds."""
-    return lambda rng: (("get", key, spread(key, low, high), 0) for key in zipf(rng, keys, requests))
+#: The most requests that are replayed of a public trace.
+TRACE_REQUESTS = 1_000_000
 
 
 def scans(rng: random.Random) -> Iterator[Row]:
@@ -114,25 +98,19 @@ LEGEND = """\
 """
 
 
-def cpu_seconds(server: Server) -> float:
-    """Returns the CPU time of all of a server's threads."""
-    tasks = Path(f"/proc/{server.pid}/task").iterdir()
-    return sum(int((task / "schedstat").read_text().split()[0]) for task in tasks) / 1e9
-
-
-def replay(program: str, traces: list[Path], options: argparse.Namespace) -> tuple[float, float]:
+def replay(kind: str, traces: list[Path], options: argparse.Namespace) -> tuple[float, float]:
     """Replays traces against a new server; returns the misses per read and the CPU seconds of the last."""
-    with Server(program, program, memory_mb=MEMORY_MIB, threads=options.threads) as server:
-        command = [os.environ.get("KILN_BENCH", options.ours), "bench", "--server", f"127.0.0.1:{server.port}"]
+    with Server(kind, "-m", str(MEMORY_MIB), "-t", str(options.threads)) as server:
+        command = [os.environ.get("KILN_BENCH", options.ours), "bench", "--server", server.name]
         command += ["--fill", "--clients", "4", "--pipeline", "16", "--trace"]
         for trace in traces:
-            before, started = server.stats(), cpu_seconds(server)
+            before, started = server.statistics(), cpu_seconds(server.process.pid)
             done = subprocess.run([*command, str(trace)], capture_output=True, text=True, check=False)
-            after = server.stats()
-            reads, misses = (int(after[name]) - int(before[name]) for name in ("cmd_get", "get_misses"))
-            if not reads:
+            after = server.statistics()
+            gets, misses = (int(after[name]) - int(before[name]) for name in ("cmd_get", "get_misses"))
+            if not gets:
                 sys.exit(f"kiln bench failed: {done.stderr}")
-        return misses / reads, cpu_seconds(server) - started
+        return misses / gets, cpu_seconds(server.process.pid) - started
 
 
 def compare(name: str, workload: Workload, options: argparse.Namespace) -> dict[str, Any]:
@@ -143,40 +121,43 @@ def compare(name: str, workload: Workload, options: argparse.Namespace) -> dict[
         traces = [Path(folder) / "warm-up.csv", Path(folder) / "counted.csv"]
         for trace, part in zip(traces, (rows[: len(rows) // 4], rows[len(rows) // 4 :]), strict=True):
             trace.write_text("op,key,size,ttl\n" + "".join(part))
-        (ours, our_cpu), (peer, peer_cpu) = (replay(one, traces, options) for one in (options.ours, options.peer))
+        (ours, our_cpu), (peer, peer_cpu) = (replay(kind, traces, options) for kind in KINDS)
     passed = ours <= peer + MISS_TOLERANCE
     return {"name": name, "ours": ours, "peer": peer, "cpu": our_cpu / peer_cpu, "passed": passed}
 
 
-def fill(program: str, value_bytes: int, threads: int) -> float:
+def fill(kind: str, value_bytes: int, threads: int) -> float:
     """Returns the share of the memory limit that values of one size take after more were written than fit."""
     tail = b" 0 0 %d noreply\r\n%b\r\n" % (value_bytes, b"v" * value_bytes)
     item_bytes = len("key:00000000") + value_bytes + ITEM_OVERHEAD_BYTES
     count, step = (FILL_MEMORY_MIB << 20) * 5 // 4 // item_bytes, max(1, (1 << 19) // len(tail))
-    with Server(program, program, memory_mb=FILL_MEMORY_MIB, threads=threads) as server, server.client() as client:
+    with Server(kind, "-m", str(FILL_MEMORY_MIB), "-t", str(threads)) as server, server.connect() as client:
         for first in range(0, count, step):
             client.send(b"".join(b"set key:%08d%b" % (number, tail) for number in range(first, first + step)))
         client.barrier()
-        return int(client.stats()["curr_items"]) * item_bytes / (FILL_MEMORY_MIB << 20)
+        return int(client.statistics()["curr_items"]) * item_bytes / (FILL_MEMORY_MIB << 20)
 
 
 def main() -> None:
     """Measures, prints both tables, and exits with 1 if a target is missed."""
     parser = arguments(__doc__.splitlines()[0])
-    add_markdown_option(parser)
     parser.add_argument("--workloads", nargs="*", choices=list(WORKLOADS), default=list(WORKLOADS))
     parser.add_argument("--sizes", nargs="*", type=int, default=FILL_SIZES, help="value sizes that fill the memory")
     parser.add_argument("--threads", type=int, default=4, help="-t of both servers")
     parser.add_argument("--seed", type=int, default=1)
+    parser.add_argument("--traces", type=Path, help=f"also replay {', '.join(TRACES)} from this folder")
     options = parser.parse_args()
-    misses = [compare(name, WORKLOADS[name], options) for name in options.workloads]
+    workloads = {name: WORKLOADS[name] for name in options.workloads}
+    for name, size in TRACES.items() if options.traces else ():
+        workloads[Path(name).stem] = reads(read_keys(options.traces, name)[:TRACE_REQUESTS], size)
+    misses = [compare(name, workload, options) for name, workload in workloads.items()]
     miss_table = show_table(
         [f"misses at -m {MEMORY_MIB}", "Kiln", "memcached", "CPU, Kiln / memcached"],
         [[r["name"], f"{r['ours']:.1%}", f"{r['peer']:.1%}", f"{r['cpu']:.2f}"] for r in misses],
     )
     fills: list[dict[str, Any]] = []
     for size in options.sizes:
-        ours, peer = (fill(program, size, options.threads) for program in (options.ours, options.peer))
+        ours, peer = (fill(kind, size, options.threads) for kind in KINDS)
         fills.append({"name": f"{size:,} bytes", "ours": ours, "peer": peer})
     print()
     fill_table = show_table(
@@ -187,7 +168,7 @@ def main() -> None:
         f"""`kiln bench` replays each generated workload against new servers with `-t {options.threads}`, and stores
         each key that it misses. The first quarter is a warm-up, and is not counted.""",
         miss_table,
-        LEGEND,
+        LEGEND + (CREDITS if options.traces else ""),
         f"""The next table shows how much of the limit holds items, after more values of one size were written than
         fit. An item counts as its key, its value and {ITEM_OVERHEAD_BYTES} bytes.""",
         fill_table,

@@ -5,10 +5,8 @@ For the latter, each client reads a key, its connection stands still, another cl
 and has its answer: from then on, what is read is old unless it is the new value.
 """
 
-import os
 import signal
 import socket
-import statistics
 import subprocess
 import sys
 import tempfile
@@ -20,12 +18,11 @@ from pathlib import Path
 sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
 sys.path.insert(1, str(Path(__file__).resolve().parents[2] / "Tests/Support"))
 from common.redis import RedisServer
-from common.report import cluster_arguments, finish, progress, spread, verdict
-from common.servers import REPOSITORY
-from side_by_side import install
+from common.report import arguments, finish, progress, spread, verdict
 
-from blackbox.cluster import Node
+from blackbox.cluster import Cluster
 from blackbox.near import NearNode
+from blackbox.servers import REPOSITORY, Server
 from blackbox.waiting import wait_until
 
 KEYS = [f"key{number:08d}" for number in range(64)]
@@ -41,24 +38,11 @@ DICTIONARY_SECONDS = 60.0
 # MARK: Servers
 
 @contextmanager
-def process(*words, **options):
-    """A process that ends with the block, even if it was stopped."""
-    started = subprocess.Popen([str(word) for word in words], stdin=subprocess.DEVNULL, **options)
-    try:
-        yield started
-    finally:
-        started.send_signal(signal.SIGCONT)
-        started.terminate()
-        started.wait(30)
-
-
-@contextmanager
 def nodes(folder):
     """A node that owns the keys, and one that shares its copies of them: (owner, process, socket)."""
     path = folder / "near.sock"
-    flags = ("-m", "64", "-t", "1", "--node-name", "owner", "--peer-listen", "127.0.0.1:0")
-    with Node(*flags) as owner, NearNode(owner.name, path) as near:
-        yield owner, near.process, path
+    with Cluster([1], disks=False) as cluster, NearNode(cluster.nodes[0].name, path) as near:
+        yield cluster.nodes[0], near.process, path
 
 
 def copied(owner, client, keys):
@@ -161,9 +145,7 @@ def speeds(folder):
     with ExitStack() as stack:
         progress("memcached over a unix socket")
         path = folder / "memcached.sock"
-        user = ["-u", "root"] if os.geteuid() == 0 else []
-        stack.enter_context(process("memcached", "-s", path, "-t", "1", *user))
-        wait_until(path.is_socket, "memcached listens")
+        stack.enter_context(Server("memcached", "-t", "1", unix_socket=path))
         plain = PlainClient(str(path), default_noreply=False)
         for key in KEYS:
             plain.set(key, VALUE)
@@ -172,7 +154,7 @@ def speeds(folder):
         found["Python"]["pymemcache, memcached"] = measured(plain.get, KEYS, 1)
 
         progress("redis-py with client-side caching")
-        server = stack.enter_context(RedisServer("redis", memory_mb=64))
+        server = stack.enter_context(RedisServer(64))
         cached = caching_redis(server.port)
         for key in KEYS:
             cached.set(key, VALUE)
@@ -236,7 +218,7 @@ def ages(folder):
 
     found = {}
     progress("how old: redis-py")
-    with RedisServer("redis", memory_mb=64) as server:
+    with RedisServer(64) as server:
         other, link = redis.Redis(port=server.port), Stalling(server.port)
         cached = caching_redis(link.port)
         other.set("k", b"old")
@@ -302,9 +284,7 @@ def markdown(found, old):
 
 
 def main():
-    options = cluster_arguments(__doc__.splitlines()[0]).parse_args()
-    os.environ["KILN_BINARY"] = str(options.ours)
-    install(["memcached", "redis-server"])
+    options = arguments(__doc__.splitlines()[0]).parse_args()
     with tempfile.TemporaryDirectory() as folder:
         found, old = speeds(Path(folder)), ages(Path(folder))
     text = markdown(found, old)

@@ -8,22 +8,19 @@ pipeline, keys and values: its closed-loop rows compare, its latencies come from
 clock, and its open-loop cells are empty because redis-benchmark has no open loop.
 """
 
-import os
-import shutil
 import statistics
-import subprocess
 import sys
 from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
-from common.generator import Generator, Load
+sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "Tests/Support"))
+from common import generator
+from common.costs import GENERATOR_CPUS, KINDS, SERVER_CPUS, pinned
+from common.generator import Load
 from common.redis import KEY_BYTES, RedisServer
-from common.report import add_markdown_option, arguments, finish, progress
-from common.servers import Server
+from common.report import arguments, finish, progress
 
 MEMORY_MB = 1024
-SERVER_CPUS, GENERATOR_CPUS = {0}, {1}
-OURS = "kiln"
 
 FIGURES = [("rps", "requests/s", 0), ("srv_us/req", "CPU/request us", 2), ("p50_us", "p50 us", 0),
            ("p99_us", "p99 us", 0)]
@@ -31,7 +28,7 @@ FIGURES = [("rps", "requests/s", 0), ("srv_us/req", "CPU/request us", 2), ("p50_
 
 def cases(options):
     """The loads by name; all of them read, because redis-benchmark cannot mix."""
-    base = {"keys": options.keys, "key_bytes": KEY_BYTES}
+    base = {"keys": options.keys}
     return {
         "closed loop, depth 1": Load(**base),
         "closed loop, depth 16": Load(depth=16, **base),
@@ -39,45 +36,25 @@ def cases(options):
     }
 
 
-def measure_memcached_like(label, program, options, generator):
+def measure_memcached_like(kind, options):
     """One round of a server that speaks memcached's protocol: figures by case, and memory."""
-    with Server(label, program, memory_mb=MEMORY_MB, cpus=SERVER_CPUS) as server:
-        empty = server.memory_kib()
+    with pinned(kind, MEMORY_MB) as server:
+        empty = server.status("VmRSS")
         loads = cases(options)
-        generator.store(server, Load(keys=options.keys).data, KEY_BYTES)
+        generator.store(server, Load(keys=options.keys))
         found = {name: generator.measure(server, load, options.seconds)
                  for name, load in loads.items()}
-        return found, (empty, server.memory_kib())
+        return found, (empty, server.status("VmRSS"))
 
 
 def measure_redis(options):
     """One round of Redis; nothing for the open loop."""
-    with RedisServer("redis", memory_mb=MEMORY_MB, cpus=SERVER_CPUS) as server:
-        empty = server.memory_kib()
+    with RedisServer(MEMORY_MB, SERVER_CPUS) as server:
+        empty = server.status("VmRSS")
         server.store(options.keys, Load().value_bytes)
         found = {name: server.measure(load, options.seconds, GENERATOR_CPUS)
                  for name, load in cases(options).items() if load.rate is None}
-        return found, (empty, server.memory_kib())
-
-
-def install(names):
-    """Installs Debian packages that are missing."""
-    missing = [name for name in names if not installed_version(name)]
-    if not missing:
-        return
-    root = [] if os.geteuid() == 0 else ["sudo"]
-    progress(f"installing {' '.join(missing)}")
-    subprocess.run([*root, "env", "DEBIAN_FRONTEND=noninteractive", "apt-get", "install", "-y",
-                    "-qq", "--no-install-recommends", *missing], check=True,
-                   stdout=subprocess.DEVNULL)
-
-
-def installed_version(name) -> str:
-    """The version of a Debian package; empty when it is not installed."""
-    done = subprocess.run(["dpkg-query", "-W", "-f", "${db:Status-Status} ${Version}", name],
-                          capture_output=True, text=True)
-    words = done.stdout.split()
-    return words[1] if words[:1] == ["installed"] else ""
+        return found, (empty, server.status("VmRSS"))
 
 
 def medians(rounds):
@@ -124,18 +101,12 @@ def main():
     parser.add_argument("--seconds", type=float, default=5, help="length of one measurement")
     parser.add_argument("--keys", type=int, default=1_000_000, help="keys, all of them stored")
     parser.add_argument("--rate", type=int, default=40_000, help="requests a second of the open loop")
-    add_markdown_option(parser)
     options = parser.parse_args()
-    install(["memcached", "redis-server", "redis-tools"])
-    if shutil.which(options.ours) is None:
-        sys.exit(f"no such server: {options.ours} (run `make build`)")
-    generator = Generator(GENERATOR_CPUS)
-    rounds = {OURS: [], "memcached": [], "redis": []}
+    rounds = {kind: [] for kind in (*KINDS, "redis")}
     for number in range(options.rounds):
         progress(f"round {number + 1}/{options.rounds}")
-        rounds[OURS].append(measure_memcached_like(OURS, options.ours, options, generator))
-        rounds["memcached"].append(
-            measure_memcached_like("memcached", options.peer, options, generator))
+        for kind in KINDS:
+            rounds[kind].append(measure_memcached_like(kind, options))
         rounds["redis"].append(measure_redis(options))
     results = {label: medians(one) for label, one in rounds.items()}
     text = markdown(options, results)

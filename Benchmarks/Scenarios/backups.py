@@ -25,11 +25,11 @@ sys.path[:0] = [str(ROOT / "Benchmarks"), str(ROOT / "Tests/Support")]
 
 from blackbox.cluster import Cluster  # noqa: E402
 from blackbox.network import Network, NetworkCluster  # noqa: E402
+from blackbox.restarting import free_port  # noqa: E402
 from blackbox.waiting import wait_until  # noqa: E402
 from common import valkey  # noqa: E402
 from common.page import show_table, write_page  # noqa: E402
-from common.report import cluster_arguments, in_turn, progress  # noqa: E402
-from common.servers import free_port  # noqa: E402
+from common.report import arguments, in_turn, progress  # noqa: E402
 from common.targets import at_most, conclude  # noqa: E402
 
 COUNTERS = 12
@@ -200,7 +200,7 @@ def write_costs(threads: int, rounds: int) -> list[list[float]]:
 
 def main() -> None:
     """Measures both systems, and prints the tables."""
-    parser = cluster_arguments(__doc__.splitlines()[0])
+    parser = arguments(__doc__.splitlines()[0])
     parser.add_argument("--rounds", type=int, default=5, help="runs in turn for the cost of a write")
     options = parser.parse_args()
     losses, costs, verdicts = [], [], []

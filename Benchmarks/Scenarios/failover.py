@@ -27,7 +27,7 @@ from blackbox.pausing import pause, resume
 from blackbox.recommended import RecommendedCluster
 from blackbox.waiting import wait_until
 from common.page import show_table, write_page
-from common.report import cluster_arguments, progress
+from common.report import arguments, progress
 from common.targets import at_most, conclude, holds
 
 STALL_SECONDS, PAUSE_SECONDS = 0.4, 3.0
@@ -163,7 +163,7 @@ def method(options: argparse.Namespace) -> str:
 
 def main() -> None:
     """Measures, prints the times, and exits with 1 if a target of the fast failover is missed."""
-    parser = cluster_arguments(__doc__)
+    parser = arguments(__doc__)
     parser.add_argument("--timing", choices=list(WATCH_SECONDS), default="fast", help="the cluster's failover")
     parser.add_argument("--faults", type=int, default=50, help="faults of each kind")
     parser.add_argument("--stalls", type=int, default=1_000, help="stalls of 0.4 s")

@@ -28,7 +28,7 @@ from blackbox.recommended import RecommendedCluster  # noqa: E402
 from blackbox.threads import loops  # noqa: E402
 from common.costs import cpu_seconds  # noqa: E402
 from common.page import show_table, write_page  # noqa: E402
-from common.report import cluster_arguments, in_turn, progress  # noqa: E402
+from common.report import add_former_option, arguments, in_turn, progress  # noqa: E402
 from common.targets import Verdict, at_least, at_most, conclude  # noqa: E402
 
 #: The machines and the owners of each fleet.
@@ -279,8 +279,8 @@ def compare_releases(options: argparse.Namespace) -> tuple[list[str], dict[str, 
 
 
 def main() -> None:
-    parser = cluster_arguments(__doc__)
-    parser.add_argument("--former", default=os.environ.get("KILN_FORMER_BINARY"), help="the previous release")
+    parser = arguments(__doc__)
+    add_former_option(parser)
     parser.add_argument("--real", type=int, default=50, help="real near nodes of each release")
     parser.add_argument("--pairs", type=int, default=5, help="idle runs of each release; busy ones are thrice that")
     options = parser.parse_args()

@@ -1,209 +1,208 @@
 #!/usr/bin/env python3
-"""Instructions that a get costs, counted by callgrind: ours beside another build of it.
+"""The instructions of a hit, a miss and a set, counted by callgrind in each node's event loop.
 
-    Benchmarks/Scenarios/instructions.py --former PROGRAM [--requests 4000]
-
-Times of one build differ by a fifth from run to run; instructions don't. A get is answered by a node that is alone, by one
-that remembers 4,096 flushed prefixes, by one whose items lie in a memory file, by the member that owns the key, from a copy,
-and through a node that has to ask the owner, where both nodes are counted.
-What the loops execute without requests in the same time is taken off.
+The times of one build differ by a fifth from run to run, and these counts by up to half a percent. One client sends one
+request at a time. Each instruction's executions per request are rounded to a whole number. That leaves out a loop's
+periodic work, which depends on the speed of the machine, but also any other work that only a few requests cause.
 """
 
-import os
+import argparse
 import re
-import shutil
 import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from collections import Counter
+from collections.abc import Callable, Collection, Iterator, Sequence
+from contextlib import ExitStack
+from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
+from statistics import median
 
-ROOT = Path(__file__).resolve().parents[2]
-sys.path[:0] = [str(ROOT / "Benchmarks"), str(ROOT / "Tests/Support")]
+sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
+sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "Tests/Support"))
+from blackbox.cluster import Cluster
+from blackbox.near import NearNode
+from blackbox.servers import Server
+from blackbox.wire import Connection
+from common.builds import compare_builds
+from common.report import add_former_option, arguments, progress
+from common.targets import conclude
 
-from blackbox.cluster import Cluster  # noqa: E402
-from blackbox.servers import Server  # noqa: E402
-from common.client import Client  # noqa: E402
-from common.report import cluster_arguments, progress, table  # noqa: E402
-from common.targets import at_most, conclude  # noqa: E402
-
-KEYS = 100
 VALUE = b"v" * 100
-#: Requests before anything is counted: memory is touched, paths are known to the caches of the program itself.
-WARM_UP = 500
-PREFIXES = 4_096
-ADDRESS_SPACE_KIB = 50 << 20
+#: The keys that a near node has copies of.
+COPIES = 100
+COPY_HIT = "hit of a copy"
+#: A node with a limited address space reserves less of it, and callgrind has less than the kernel.
+ADDRESS_SPACE = 50 << 30
+#: The hot-key detector samples every request at this pace, so its cost does not depend on the machine either.
+REQUEST_SECONDS = 0.0006
+#: A loop does each kind of its frequent periodic work a few times in this time.
+QUIET_SECONDS = 0.6
+#: The share of the requests that may take another path, or get a wrong reply from a busy machine's cluster.
+STRAY_SHARE = 0.05
 
 
-class Counted:
-    """A program whose servers run under callgrind, one file for each thread that counts."""
+@dataclass(frozen=True)
+class Profile:
+    """How often each thread of a process has executed the instruction at each address."""
 
-    def __init__(self, program: Path, directory: Path):
-        self.directory = directory / program.name
-        self.directory.mkdir()
-        plain = self.directory / "kiln"
-        # callgrind can't read all debug information that Swift writes.
-        subprocess.run(["strip", "--strip-debug", "-o", str(plain), str(program)], check=True)
-        self.wrapper = self.directory / "counted"
-        self.wrapper.write_text(
-            "#!/bin/sh\n"
-            # A node whose addresses are limited reserves few of them; callgrind has not as many as the kernel.
-            f"ulimit -v {ADDRESS_SPACE_KIB}\n"
-            "exec valgrind --quiet --tool=callgrind --separate-threads=yes"
-            f" --callgrind-out-file={self.directory}/out.%p {plain} \"$@\"\n")
-        self.wrapper.chmod(0o755)
+    threads: dict[str, Counter[bytes]]
+    seconds: float
 
-    @contextmanager
-    def use(self) -> Iterator[None]:
-        """Has the nodes of the tests' modules started under callgrind."""
-        before = os.environ.get("KILN_BINARY")
-        os.environ["KILN_BINARY"] = str(self.wrapper)
-        try:
-            yield
-        finally:
-            if before is None:
-                del os.environ["KILN_BINARY"]
-            else:
-                os.environ["KILN_BINARY"] = before
 
-    def during(self, nodes: list[Server], work: Callable[[], None]) -> list[dict[int, int]]:
-        """Instructions of each node's threads while something happens."""
-        for node in nodes:
-            self._control("--zero", node)
+class Callgrind:
+    """Runs an executable under callgrind, and reads its counters."""
+
+    def __init__(self, executable: str, folder: Path) -> None:
+        self._folder = folder
+        # callgrind cannot read all debug information that Swift writes.
+        subprocess.run(["strip", "--strip-debug", "-o", folder / "kiln", executable], check=True)
+        self.program = ["prlimit", f"--as={ADDRESS_SPACE}", "valgrind", "--quiet", "--tool=callgrind"]
+        self.program += ["--fair-sched=yes", "--separate-threads=yes", "--instr-atstart=no"]
+        self.program += ["--dump-instr=yes", "--dump-line=no", "--compress-pos=no", f"--vgdb-prefix={folder}/vgdb"]
+        self.program += [f"--callgrind-out-file={folder}/out.%p", str(folder / "kiln")]
+
+    def tell(self, pid: int, *words: str) -> None:
+        command = ["vgdb", f"--vgdb-prefix={self._folder}/vgdb", f"--pid={pid}", *words]
+        subprocess.run(command, check=True, capture_output=True, timeout=60)
+
+    def during(self, pids: Collection[int], work: Callable[[], object]) -> list[Profile]:
+        """Returns what each process executes while the work is done."""
+        starts = []
+        for pid in pids:
+            self.tell(pid, "zero")
+            starts.append(time.monotonic())
         work()
-        return [self._dump(node) for node in nodes]
+        return [self._dump(pid, start) for pid, start in zip(pids, starts, strict=True)]
 
-    def _control(self, what: str, node: Server) -> None:
-        subprocess.run(["callgrind_control", what, str(node.process.pid)], check=True, capture_output=True)
-
-    def _dump(self, node: Server) -> dict[int, int]:
-        old = set(self.directory.glob("out.*"))
-        self._control("--dump", node)
-        totals = {}
-        for file in set(self.directory.glob(f"out.{node.process.pid}*")) - old:
-            text = file.read_text(errors="replace")
-            thread = re.search(r"^thread: (\d+)", text, re.MULTILINE)
-            total = re.search(r"^(?:totals|summary): (\d+)", text, re.MULTILINE)
-            if thread and total:
-                totals[int(thread.group(1))] = int(total.group(1))
-        assert totals, f"callgrind wrote nothing for {node.process.pid}"
-        return totals
+    def _dump(self, pid: int, start: float) -> Profile:
+        self.tell(pid, "dump")
+        profile = Profile({}, time.monotonic() - start)
+        for file in self._folder.glob(f"out.{pid}.*"):
+            counts = profile.threads[file.name.rpartition("-")[2]] = Counter()
+            # The line after a call has the cost of the whole callee.
+            for call, address, count in re.findall(rb"(?m)^(calls=.*\n)?(0x\w+) (\d+)$", file.read_bytes()):
+                counts[address] += 0 if call else int(count)
+            file.unlink()
+        return profile
 
 
-def per_request(counted: Counted, nodes: list[Server], requests: int, ask: Callable[[int], None]) -> float:
-    """Instructions of the nodes' busiest threads for one request."""
-    ask(WARM_UP)
-    began = time.monotonic()
-    busy = counted.during(nodes, lambda: ask(requests))
-    took = time.monotonic() - began
-    idle = counted.during(nodes, lambda: time.sleep(took))
-    total = 0
-    for working, resting in zip(busy, idle, strict=True):
-        thread = max(working, key=working.__getitem__)
-        total += working[thread] - resting.get(thread, 0)
-    return total / requests
+def per_request(rounds: Sequence[Profile], quiet: Profile, requests: int) -> int:
+    """Returns the instructions that the event loop executes for a request, of which each round has `requests`."""
+
+    def once_each(thread: str) -> int:
+        return sum(abs(count / requests - 1) <= STRAY_SHARE for count in rounds[0].threads[thread].values())
+
+    loop, total = max(rounds[0].threads, key=once_each), 0
+    for address in rounds[0].threads[loop]:
+        least, periodic = min(one.threads[loop][address] for one in rounds), quiet.threads[loop][address]
+        # The inner loops of periodic work run so often that the error of their subtraction would count.
+        if least >= 0.7 * requests and periodic < max(2 * requests, least / 2):
+            counts = (one.threads[loop][address] - periodic * one.seconds / quiet.seconds for one in rounds)
+            total += max(0, round(median(counts) / requests))
+    return total
 
 
-def reader(node: Server, keys: list[str]) -> Callable[[int], None]:
-    """One client that reads keys one after the other."""
-    client = Client(node.port)
-    for key in keys:
-        assert client.set(key.encode(), VALUE) == b"STORED", key
+@dataclass(frozen=True)
+class Setup:
+    """A client, the node that owns its keys, and the processes that are counted."""
 
-    def ask(requests: int) -> None:
-        for number in range(requests):
-            assert client.get(keys[number % len(keys)].encode()) == VALUE
-
-    return ask
+    client: Connection
+    owner: Server
+    pids: dict[str, int]
+    keeps_copies: bool = False
 
 
-def alone(counted: Counted, requests: int, *flags: str, prefixes: int = 0) -> float:
-    """A get that a node without others answers."""
-    node = Server("kiln", "-t", "1", "-m", "64", *flags)
-    try:
-        ask = reader(node, [f"key{number}" for number in range(KEYS)])
-        with Client(node.port) as client:
-            for number in range(prefixes):
-                client.send(f"kiln flush gone{number}:*\r\n".encode())
-                client.until(b"\r\n")
-        return per_request(counted, [node], requests, ask)
-    finally:
-        node.stop()
+def standalone(stack: ExitStack, program: list[str]) -> Setup:
+    node = stack.enter_context(Server("kiln", "-t", "1", "-m", "64", program=program))
+    stack.callback(node.process.kill)
+    return Setup(stack.enter_context(node.connect()), node, {"standalone node": node.process.pid})
 
 
-def forwarded(counted: Counted, requests: int) -> float:
-    """A get through a node that has to ask the owner, on both together."""
-    with Cluster([1, 1], "--hot-keys", "off") as cluster:
-        owners = cluster.owners([f"key{number}" for number in range(4 * KEYS)])
-        keys = [key for key, owner in owners.items() if owner == 1][:KEYS]
-        return per_request(counted, cluster.nodes, requests, reader(cluster.nodes[0], keys))
+def near(stack: ExitStack, program: list[str]) -> Setup:
+    (owner,) = stack.enter_context(Cluster([1], disks=False, program=program)).nodes
+    path = Path(stack.enter_context(tempfile.TemporaryDirectory())) / "near.sock"
+    node = stack.enter_context(NearNode(owner.name, path, "-t", "1", program=program))
+    stack.callback(node.process.kill)
+    pids = {"near node": node.process.pid, "its owner": owner.process.pid}
+    return Setup(stack.enter_context(Connection(str(path))), owner, pids, keeps_copies=True)
 
 
-def owned(counted: Counted, requests: int) -> float:
-    """A get that a hashing client sends to the member that owns its key."""
-    with Cluster([1, 1, 1], "--client-hash", "crc32-mod-3") as cluster:
-        owners = cluster.owners([f"key{number}" for number in range(5 * KEYS)])
-        keys = [key for key, owner in owners.items() if owner == 1][:KEYS]
-        return per_request(counted, [cluster.nodes[1]], requests, reader(cluster.nodes[1], keys))
+def member(stack: ExitStack, program: list[str]) -> Setup:
+    owner, entry = stack.enter_context(Cluster([1, 0], disks=False, program=program)).nodes
+    pids = {"forwarding member": entry.process.pid, "owning member": owner.process.pid}
+    return Setup(stack.enter_context(entry.connect()), owner, pids)
 
 
-def copied(counted: Counted, requests: int) -> float:
-    """A get that a node answers from its copy of another node's key."""
-    with Cluster([1, 1]) as cluster:
-        owners = cluster.owners([f"key{number}" for number in range(KEYS)])
-        key = next(key for key, owner in owners.items() if owner == 1)
-        holder = cluster.nodes[0]
-        ask = reader(holder, [key])
-        holder.verb(f"hotkeys pin {key} copies=1")
-        time.sleep(2)
-        figure = per_request(counted, [holder], requests, ask)
-        assert int(holder.statistics("cluster")["cluster_copy_reads"]) > 0.9 * requests
-        return figure
+SETUPS = {"standalone": standalone, "near": near, "member": member}
 
 
-def cases(counted: Counted, requests: int, directory: Path, *, all_of_them: bool) -> dict[str, float]:
-    """Instructions of a get in each case."""
-    with counted.use():
-        figures = {"alone": alone(counted, requests)}
-        progress(f"alone {figures['alone']:.0f}")
-        figures["forwarded"] = forwarded(counted, requests)
-        progress(f"forwarded {figures['forwarded']:.0f}")
-        figures["owned"] = owned(counted, requests)
-        progress(f"owned {figures['owned']:.0f}")
-        figures["copied"] = copied(counted, requests)
-        progress(f"copied {figures['copied']:.0f}")
-        if all_of_them:
-            figures["prefixes"] = alone(counted, requests, prefixes=PREFIXES)
-            progress(f"prefixes {figures['prefixes']:.0f}")
-            figures["memory file"] = alone(counted, requests, "-e", str(directory / "items"))
-            progress(f"memory file {figures['memory file']:.0f}")
-        return figures
+def cases(setup: Setup, count: int) -> Iterator[tuple[str, Callable[[int], bool]]]:
+    """Yields each kind of request as a function that sends the one with a number, and says if its reply is right.
+
+    A near node keeps a copy of a key that is read twice, so the other cases use each key once.
+    """
+    client = setup.client
+    with setup.owner.connect() as writer:
+        writer.send(b"".join(b"set key%06d 0 0 %d noreply\r\n%b\r\n" % (n, len(VALUE), VALUE) for n in range(count)))
+        assert writer.barrier() == []
+    yield "hit", lambda number: client.get(b"key%06d" % number) == VALUE
+    yield "miss", lambda number: client.get(b"not%06d" % number) is None
+    yield "set", lambda number: client.set(b"new%06d" % number, VALUE) == b"STORED"
+    if setup.keeps_copies:
+        yield COPY_HIT, lambda number: client.get(b"key%06d" % (number % COPIES)) == VALUE
+
+
+def send(request: Callable[[int], bool], numbers: range, wrong: list[int]) -> None:
+    """Sends requests at a steady pace, and adds the numbers of those with a wrong reply to `wrong`."""
+    for number in numbers:
+        due = time.monotonic() + REQUEST_SECONDS
+        if not request(number):
+            wrong.append(number)
+        time.sleep(max(0, due - time.monotonic()))
+
+
+def count_setup(counter: Callgrind, setup: Setup, options: argparse.Namespace) -> Iterator[tuple[str, int]]:
+    """Yields the instructions of each kind of request at each node."""
+    pids, size = setup.pids.values(), options.requests
+    warm_up, *batches = (range(first * size, (first + 1) * size) for first in range(1 + options.rounds))
+    for pid in pids:
+        counter.tell(pid, "instrumentation", "on")
+    for case, request in cases(setup, batches[-1].stop):
+        send(request, warm_up, [])
+        wrong: list[int] = []
+        rounds = [counter.during(pids, partial(send, request, batch, wrong)) for batch in batches]
+        if len(wrong) > STRAY_SHARE * size * len(batches):
+            sys.exit(f"{case}: {len(wrong)} replies were wrong; is the machine busy?")
+        quiet = counter.during(pids, partial(time.sleep, QUIET_SECONDS))
+        for place, (node, pid) in enumerate(setup.pids.items()):
+            # An owner takes no part in a read of a copy.
+            if case != COPY_HIT or pid != setup.owner.process.pid:
+                yield f"{node}: {case}", per_request([one[place] for one in rounds], quiet[place], size)
+
+
+def measure(executable: str, options: argparse.Namespace) -> dict[str, float]:
+    figures: dict[str, float] = {}
+    with tempfile.TemporaryDirectory(prefix="kiln-instructions-") as folder:
+        counter = Callgrind(executable, Path(folder))
+        for name in options.setups:
+            progress(f"{executable}: {name}")
+            with ExitStack() as stack:
+                figures.update(count_setup(counter, SETUPS[name](stack, counter.program), options))
+    return figures
 
 
 def main() -> None:
-    parser = cluster_arguments(__doc__)
-    parser.add_argument("--former", type=Path, required=True, help="the program it is held against")
-    parser.add_argument("--requests", type=int, default=4_000, help="gets that are counted in each case")
+    parser = arguments(__doc__)
+    add_former_option(parser)
+    parser.add_argument("--setups", nargs="+", choices=list(SETUPS), default=list(SETUPS), help="what to measure")
+    parser.add_argument("--requests", type=int, default=400, help="requests in each round")
+    parser.add_argument("--rounds", type=int, default=4, help="rounds of each kind of request")
     options = parser.parse_args()
-    directory = Path(tempfile.mkdtemp(prefix="kiln-instructions-", dir="/dev/shm"))
-    try:
-        (directory / "former").mkdir()
-        former = cases(Counted(options.former, directory / "former"), options.requests, directory, all_of_them=False)
-        ours = cases(Counted(Path(options.ours), directory), options.requests, directory, all_of_them=True)
-    finally:
-        shutil.rmtree(directory, ignore_errors=True)
-    table(["instructions of a get", "former", "ours"],
-          [[name, f"{former[name]:.0f}" if name in former else "-", f"{figure:.0f}"] for name, figure in ours.items()])
-    conclude("instructions", options, {"former": former, "ours": ours}, [
-        at_most("a get of a node alone, by the former build's", ours["alone"] / former["alone"], 1.005),
-        at_most("a forwarded get on both nodes, by the former build's", ours["forwarded"] / former["forwarded"], 1.01),
-        at_most("a member's own key, by the former build's", ours["owned"] / former["owned"], 1.01),
-        at_most("a read from a copy, by the former build's", ours["copied"] / former["copied"], 1.01),
-        at_most("4,096 flushed prefixes, by none", ours["prefixes"] / ours["alone"], 1.10),
-        at_most("items in a memory file, by none", ours["memory file"] / ours["alone"], 1.02),
-    ])
+    figures, verdicts = compare_builds("instructions", options, lambda executable: measure(executable, options))
+    conclude("instructions", options, figures, verdicts)
 
 
 if __name__ == "__main__":

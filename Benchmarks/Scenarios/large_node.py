@@ -1,39 +1,28 @@
 #!/usr/bin/env python3
-"""A large node's restart in place, its longest pauses and its stop, and the start of a large cluster.
-
-It needs about 12 GiB of memory, and root for the near nodes.
-"""
+"""A large node's restart in place, and its longest pauses. It needs about 12 GiB of memory."""
 
 import argparse
 import os
-import signal
 import socket
 import struct
 import sys
-import tempfile
 import threading
 import time
-from collections.abc import Callable, Iterator
-from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
+from collections.abc import Callable
 from functools import partial
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
 sys.path[:0] = [str(ROOT / "Benchmarks"), str(ROOT / "Tests/Support")]
-from blackbox.cluster import Cluster, Node  # noqa: E402
 from blackbox.restarting import restart  # noqa: E402
 from blackbox.servers import Server  # noqa: E402
-from blackbox.waiting import wait_until  # noqa: E402
-from common.costs import bench, cpu_seconds  # noqa: E402
+from common.costs import GENERATOR_CPUS, SERVER_CPUS, bench, cpu_seconds  # noqa: E402
 from common.page import write_page  # noqa: E402
-from common.report import cluster_arguments, progress  # noqa: E402
+from common.report import arguments, progress  # noqa: E402
 from common.targets import Verdict, at_least, at_most, conclude  # noqa: E402
 
 #: The memory that an item with a value of 100 bytes takes, with its share of the index.
 SMALL_BYTES = 145
-SERVER_CPUS, CLIENT_CPUS = {0}, {1}
-IDLE_SECONDS = 8
 #: Python has no name for this socket option.
 SO_TIMESTAMPNS = 35
 Result = tuple[str, list[Verdict]]
@@ -44,7 +33,8 @@ def data(keys: int, size: int) -> list[str]:
 
 
 def fill(node: Server, keys: int, size: int) -> None:
-    bench(node.name, [*data(keys, size), "--load", "--clients", "4", "--ratio", "0:1", "--requests", "4"], CLIENT_CPUS)
+    words = ["--load", "--clients", "4", "--ratio", "0:1", "--requests", "4"]
+    bench(node.name, [*data(keys, size), *words], GENERATOR_CPUS)
 
 
 def items(node: Server) -> int:
@@ -56,7 +46,8 @@ def read_cost(node: Server, keys: int, size: int) -> float:
     costs = []
     for _ in range(5):
         before = cpu_seconds(node.process.pid)
-        run = bench(node.name, [*data(keys, size), "--ratio", "0:1", "--pipeline", "16", "--time", "1"], CLIENT_CPUS)
+        words = [*data(keys, size), "--ratio", "0:1", "--pipeline", "16", "--time", "1"]
+        run = bench(node.name, words, GENERATOR_CPUS)
         costs.append((cpu_seconds(node.process.pid) - before) * 1e6 / int(run["requests"]))
     return sorted(costs)[2]
 
@@ -65,7 +56,7 @@ def pin(node: Server) -> None:
     """Gives a node's event loop a core of its own."""
     for task in Path(f"/proc/{node.process.pid}/task").iterdir():
         is_loop = (task / "comm").read_text().startswith("kiln-loop")
-        os.sched_setaffinity(int(task.name), SERVER_CPUS if is_loop else CLIENT_CPUS)
+        os.sched_setaffinity(int(task.name), SERVER_CPUS if is_loop else GENERATOR_CPUS)
 
 
 def waits_during(node: Server, action: Callable[[], object]) -> list[float]:
@@ -136,8 +127,8 @@ def pausing(options: argparse.Namespace) -> Result:
 
         pin(node)
         cpus = os.sched_getaffinity(0)
-        os.sched_setaffinity(0, CLIENT_CPUS)
-        waits = {"the index grows": reply_times(node, lambda: bench(node.name, writes, CLIENT_CPUS))}
+        os.sched_setaffinity(0, GENERATOR_CPUS)
+        waits = {"the index grows": reply_times(node, lambda: bench(node.name, writes, GENERATOR_CPUS))}
         count = items(node)
         waits["nothing else happens"] = reply_times(node, lambda: time.sleep(8))
         unflushed = count - sum(str(number)[0] == "1" for number in range(keys))
@@ -160,115 +151,14 @@ def pausing(options: argparse.Namespace) -> Result:
     ]
 
 
-@contextmanager
-def service_manager() -> Iterator[list[bytes]]:
-    """Gives nodes a socket like systemd's, and collects what they send to it."""
-    messages: list[bytes] = []
-    with tempfile.TemporaryDirectory() as folder, socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as manager:
-        manager.bind(f"{folder}/notify")
-        os.environ["NOTIFY_SOCKET"] = f"{folder}/notify"
-        reader = threading.Thread(target=lambda: messages.extend(iter(lambda: manager.recv(200), b"")))
-        reader.start()
-        try:
-            yield messages
-        finally:
-            del os.environ["NOTIFY_SOCKET"]
-            manager.sendto(b"", f"{folder}/notify")
-            reader.join()
-
-
-def stopping(options: argparse.Namespace) -> Result:
-    keys = options.items
-    memory = str(keys * SMALL_BYTES // 900_000)
-    with service_manager() as messages, Cluster([1, 0], "-m", memory, "--after-outage", "keep") as cluster:
-        leaving, staying = cluster.nodes
-        fill(leaving, keys, 100)
-        count, size = items(leaving), leaving.resident_bytes()
-        # The other node gets keys only once the first one stops.
-        staying.verb("rebalance pause")
-        staying.verb("weight n1 1")
-        staying.verb("drain n0")
-        staying.verb("rebalance resume")
-        wait_until(lambda: staying.verb("rebalance")["hand_offs"], "the other node has its weight")
-        start = time.monotonic()
-        leaving.process.send_signal(signal.SIGTERM)
-        leaving.process.wait(3_600)
-        seconds, kept = time.monotonic() - start, items(staying)
-    extensions = sum(message.startswith(b"EXTEND_TIMEOUT_USEC") for message in messages)
-    text = f"""**Stop.** A member with {count:,} small items in {size / 1e9:.1f} GB gets SIGTERM, with the default
-        `drain-timeout` and a socket like systemd's. It asks for more time {extensions} times and ends after
-        {seconds:.0f} s. The other member then has {kept:,} items."""
-    return text, [at_least("share of the items that a stop keeps", kept / count, 0.99)]
-
-
-def is_balanced(node: Node, count: int) -> bool:
-    if sum(member["in_ring"] for member in node.verb("members")["members"]) < count:
-        return False
-    plan = node.verb("rebalance")
-    return not plan["hand_offs"] and plan["remaining_share"] == 0
-
-
-def starting(options: argparse.Namespace) -> Result:
-    with Cluster([1]) as cluster:
-        cluster.weights += [1] * (options.nodes - 1)
-        start, first = time.monotonic(), cluster.nodes[0]
-        flags = ["-t", "1", "-m", "64", "--peer-listen", "127.0.0.1:0", "--join", first.peer]
-
-        def join(number: int) -> Node:
-            return Node(*flags, "--node-name", f"n{number}", "--data-dir", str(cluster.directory / f"n{number}"))
-
-        # A node ends with the thread that has started it, so the threads must outlive the wait.
-        with ThreadPoolExecutor(options.nodes) as pool:
-            cluster.nodes += pool.map(join, range(1, options.nodes))
-            wait_until(lambda: is_balanced(first, options.nodes), "the cluster is balanced", 300)
-            seconds = time.monotonic() - start
-    text = f"""**Start.** {options.nodes - 1} empty nodes are started at once, and join another one. All of them share
-        this machine's cores. The cluster is balanced after {seconds:.1f} s."""
-    return text, [at_most(f"seconds until {options.nodes} empty nodes are balanced", seconds, 10)]
-
-
-def crowding(options: argparse.Namespace) -> Result:
-    count = options.near_nodes
-    with Cluster([1]) as cluster, ThreadPoolExecutor(10) as pool:
-        cluster.weights += [0] * count
-        start, owner = time.monotonic(), cluster.nodes[0]
-        # A real owner does not compete with the near nodes for its cores.
-        for thread in Path(f"/proc/{owner.process.pid}/task").iterdir():
-            os.setpriority(os.PRIO_PROCESS, int(thread.name), -15)
-        flags = ["-t", "1", "-m", "16", "--weight", "0", "--near-memory", "8", "--http-listen", "off"]
-        flags += ["--peer-listen", "127.0.0.1:0", "--join", owner.peer]
-
-        def join(number: int) -> Node:
-            node = Node(*flags, "--node-name", f"near{number}")
-            wait_until(lambda: f"near{number} joins" in owner.log(), "it has joined", 300)
-            return node
-
-        cluster.nodes += pool.map(join, range(count))
-        seconds, lapses = time.monotonic() - start, owner.log().count("no leader has renewed")
-        time.sleep(IDLE_SECONDS)
-        before = [cpu_seconds(node.process.pid) for node in cluster.nodes]
-        time.sleep(IDLE_SECONDS)
-        busy = [cpu_seconds(node.process.pid) - first for node, first in zip(cluster.nodes, before, strict=True)]
-        members = sum(member["in_ring"] for member in owner.verb("members")["members"])
-        for node in cluster.nodes[1:]:
-            node.kill()
-    own, near = busy[0] / IDLE_SECONDS, sum(busy[1:]) / count / IDLE_SECONDS
-    text = f"""**Near nodes.** {count} near nodes join one owner, ten at a time, which takes {seconds:.0f} s. The
-        owner has a higher priority for the shared cores. When idle, it then uses {own:.1%} of a core,
-        and a near node {near:.1%}."""
-    return text, [at_least("members afterwards", members, count + 1), at_most("leases that the owner lost", lapses, 0)]
-
-
-PLAYS = {"restart": restarting, "pauses": pausing, "stop": stopping, "start": starting, "near": crowding}
+PLAYS = {"restart": restarting, "pauses": pausing}
 
 
 def main() -> None:
-    parser = cluster_arguments(__doc__.splitlines()[0])
+    parser = arguments(__doc__.splitlines()[0])
     parser.add_argument("--plays", nargs="+", choices=list(PLAYS), default=list(PLAYS), help="what to measure")
     parser.add_argument("--restart-gigabytes", type=float, default=8, help="the items of the node that restarts")
-    parser.add_argument("--items", type=int, default=30_000_000, help="the small items of the other large nodes")
-    parser.add_argument("--nodes", type=int, default=30, help="the size of the cluster that starts")
-    parser.add_argument("--near-nodes", type=int, default=100, help="the near nodes that join one owner")
+    parser.add_argument("--items", type=int, default=30_000_000, help="the small items for the pauses")
     options = parser.parse_args()
     blocks, verdicts = [], []
     for name in options.plays:

@@ -25,7 +25,7 @@ from blackbox.cluster import Cluster, Node  # noqa: E402
 from blackbox.faults import add, await_balance  # noqa: E402
 from blackbox.servers import kiln_binary  # noqa: E402
 from common.page import show_table, write_page  # noqa: E402
-from common.report import cluster_arguments, in_turn  # noqa: E402
+from common.report import add_former_option, arguments, in_turn  # noqa: E402
 from common.targets import at_least, at_most, conclude  # noqa: E402
 
 VALUE_BYTES = 1000
@@ -118,8 +118,8 @@ def write_hard() -> dict[str, float]:
 
 
 def main() -> None:
-    parser = cluster_arguments(__doc__.split("\n")[0])
-    parser.add_argument("--former", default=os.environ.get("KILN_FORMER_BINARY"), help="a build to compare p99 with")
+    parser = arguments(__doc__.split("\n")[0])
+    add_former_option(parser)
     options = parser.parse_args()
     os.environ.setdefault("KILN_BENCH", options.ours)
     small, large, written = move(10_000_000, 100), move(4_000_000, 1_000), write_hard()

@@ -7,8 +7,9 @@ import sys
 from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
+sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "Tests/Support"))
 from common.page import write_page
-from common.report import cluster_arguments, finish
+from common.report import arguments, finish
 
 RUNS = (("--keys", "1000000", "--zipf", "0.99", "--machines", "5"), ("--writes",))
 
@@ -19,7 +20,7 @@ def without_targets(output: str) -> str:
 
 
 def main() -> None:
-    options = cluster_arguments(__doc__).parse_args()
+    options = arguments(__doc__).parse_args()
     parts, is_met = [], True
     for words in RUNS:
         done = subprocess.run([options.ours, "bench", "near", *words], stdout=subprocess.PIPE, text=True, check=False)

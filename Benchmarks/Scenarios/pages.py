@@ -17,7 +17,7 @@ sys.path[:0] = [str(ROOT / "Benchmarks"), str(ROOT / "Tests/Support")]
 from applications.__main__ import count, positive, some_of  # noqa: E402
 from blackbox.network import reason_to_skip  # noqa: E402
 from common.page import write_page  # noqa: E402
-from common.report import cluster_arguments  # noqa: E402
+from common.report import arguments  # noqa: E402
 from common.targets import conclude  # noqa: E402
 from replay import tables  # noqa: E402
 from replay.caches import Site  # noqa: E402
@@ -33,7 +33,7 @@ HOT_KEY_SECONDS = 0.25
 
 
 def parse_options() -> argparse.Namespace:
-    parser = cluster_arguments(__doc__)
+    parser = arguments(__doc__)
     add, names = parser.add_argument, [*LOADS, HOT_KEY]
     add("--loads", type=some_of(names), default=",".join(names), help="the loads")
     add("--pairs", type=count, default=MIN_PAIRS, help=f"pairs of runs at a round trip of {MAIN_ROUND_TRIP} ms")

@@ -17,17 +17,18 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parents[2]
 sys.path[:0] = [str(ROOT / "Benchmarks"), str(ROOT / "Tests/Support")]
 
-from crowd import CLIENTS, Cap, bench, preload  # noqa: E402
-
 from blackbox.cluster import Cluster  # noqa: E402
 from blackbox.faults import await_balance  # noqa: E402
 from blackbox.servers import Server  # noqa: E402
+from common.caps import Cap  # noqa: E402
+from common.costs import bench  # noqa: E402
 from common.plot import write_plot  # noqa: E402
-from common.report import cluster_arguments, progress  # noqa: E402
+from common.report import arguments, progress  # noqa: E402
 from common.targets import conclude  # noqa: E402
 from common.teaching import teach  # noqa: E402
 
-KEYS = 20_000
+KEYS, CLIENTS = 20_000, 64
+READS = ("--clients", str(CLIENTS), "--ratio", "0:1")
 #: The number of keys and their distribution, by column title.
 LOADS = {"Zipf 1.3": (KEYS, "zipf:1.3"), "one hot key": (1, "uniform")}
 HASHING = "pymemcache"
@@ -56,7 +57,8 @@ def start(stack: ExitStack, nodes: int, percent: int) -> dict[str, Setup]:
     pool_names, default_names, listed_names = (
         [server.name for server in servers] for servers in (pool, default.nodes, listed.nodes)
     )
-    preload([*pool_names, default_names[0], listed_names[0]], KEYS)
+    for name in [*pool_names, default_names[0], listed_names[0]]:
+        bench(name, [*READS, "--key-count", str(KEYS), "--load", "--requests", "100", "--warmup", "0"])
     for number, server in enumerate([*pool, *default.nodes, *listed.nodes]):
         stack.callback(Cap(str(number), server.process.pid, percent).lift)
     return {
@@ -68,11 +70,8 @@ def start(stack: ExitStack, nodes: int, percent: int) -> dict[str, Setup]:
 
 def hits_per_second(setup: Setup, keys: int, distribution: str, seconds: int) -> float:
     """Runs one load, after a warmup that is long enough for hot keys to be copied."""
-    run = bench(
-        setup.servers,
-        *("--key-count", str(keys), "--keys", distribution, "--routing", setup.routing),
-        *("--time", str(seconds), "--warmup", "1.5"),
-    )
+    words = f"--key-count {keys} --keys {distribution} --routing {setup.routing} --time {seconds} --warmup 1.5"
+    run = bench(",".join(setup.servers), [*READS, *words.split()])
     if not run["verdict"]["valid"]:
         sys.exit(f"{setup}: {run['verdict']['reasons']}; lower --percent to make the servers the bottleneck")
     reads = next(operation for operation in run["operations"] if operation["operation"] == "get")
@@ -131,7 +130,7 @@ so [throughput](throughput.md) is measured without them.
 
 
 def main() -> None:
-    parser = cluster_arguments(__doc__.splitlines()[0])
+    parser = arguments(__doc__.splitlines()[0])
     parser.add_argument("--nodes", type=int, default=3, help="servers in the cluster and in the pool")
     parser.add_argument("--percent", type=int, default=10, help="share of a CPU for each server")
     parser.add_argument("--seconds", type=int, default=3, help="length of one run")

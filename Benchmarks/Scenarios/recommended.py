@@ -16,7 +16,7 @@ from blackbox.network import Network, reason_to_skip  # noqa: E402
 from blackbox.recommended import RecommendedCluster  # noqa: E402
 from common.page import show_table, write_page  # noqa: E402
 from common.pairs import Comparison, Side, compare, method  # noqa: E402
-from common.report import cluster_arguments, progress  # noqa: E402
+from common.report import arguments, progress  # noqa: E402
 from common.targets import at_most, conclude  # noqa: E402
 
 MEMORY_MIB = 1024
@@ -79,7 +79,7 @@ def measure(options: argparse.Namespace, rows: list[Row]) -> dict[Row, Compariso
 
 
 def main() -> None:
-    parser = cluster_arguments(__doc__)
+    parser = arguments(__doc__)
     parser.add_argument("--pairs", type=int, default=15, help="pairs of runs for each load")
     parser.add_argument("--seconds", type=float, default=0.4, help="length of one run")
     parser.add_argument("--only", default="", metavar="TEXT", help="run only the loads whose names contain this")

@@ -14,7 +14,7 @@ from blackbox.cluster import Cluster  # noqa: E402
 from blackbox.servers import Server  # noqa: E402
 from common.page import show_table, write_page  # noqa: E402
 from common.pairs import Side, compare, method  # noqa: E402
-from common.report import cluster_arguments, progress  # noqa: E402
+from common.report import arguments, progress  # noqa: E402
 from common.targets import at_least, at_most, conclude  # noqa: E402
 from common.teaching import teach  # noqa: E402
 
@@ -53,7 +53,7 @@ def fixed_costs(cluster: Cluster, side: Side) -> dict[str, float]:
 
 
 def main() -> None:
-    parser = cluster_arguments(__doc__)
+    parser = arguments(__doc__)
     parser.add_argument("--pairs", type=int, default=41, help="pairs of runs for each load")
     parser.add_argument("--seconds", type=float, default=0.3, help="length of one run")
     options = parser.parse_args()

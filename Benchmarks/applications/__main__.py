@@ -12,7 +12,7 @@ from dataclasses import asdict
 from pathlib import Path
 
 from blackbox.network import reason_to_skip
-from common.report import cluster_arguments, finish
+from common.report import arguments, finish
 
 from .plays import APPLICATIONS, PLAYS, SERVERS, Job, run
 from .records import Round
@@ -59,7 +59,7 @@ def plays(text: str) -> dict[str, int | None]:
 
 
 def parse_options(words: list[str] | None = None) -> argparse.Namespace:
-    parser = cluster_arguments(__doc__)
+    parser = arguments(__doc__)
     parser.prog = "scripts/apps"
     add = parser.add_argument
     add("--plays", type=plays, default=",".join(PLAYS), help="the plays; kill:20 sets the rounds of one")

@@ -1,6 +1,5 @@
 """Three Kiln nodes or three memcached, each in its own network namespace, behind one interface."""
 
-import os
 from abc import ABC, abstractmethod
 from collections import Counter
 from collections.abc import Sequence
@@ -10,7 +9,7 @@ from blackbox.cluster import Node
 from blackbox.faults import await_balance
 from blackbox.network import Network
 from blackbox.recommended import RecommendedCluster
-from blackbox.servers import Server
+from blackbox.servers import Server, memcached_binary
 from blackbox.status import findings
 from blackbox.wire import Connection
 
@@ -169,7 +168,7 @@ class NetworkMemcached(Server):
 
     def _command(self) -> list[str]:
         return [
-            *("ip", "netns", "exec", self._namespace, os.environ.get("MEMCACHED_BINARY", "memcached")),
+            *("ip", "netns", "exec", self._namespace, memcached_binary()),
             *("-l", self.loopback, "-p", str(PORT), "-U", "0", "-u", "root", "-t", "1", "-m", str(self._memory)),
         ]
 

@@ -5,7 +5,7 @@ from dataclasses import asdict
 
 from blackbox.network import reason_to_skip
 from common.page import show_table, write_page
-from common.report import cluster_arguments
+from common.report import arguments
 from common.targets import at_most, conclude
 
 from .__main__ import count, parse_options, plan, play_all, positive
@@ -22,7 +22,7 @@ COLUMNS = ("logouts", "pages", "failed pages", "slow pages", "stale values", "or
 
 
 def main() -> None:
-    parser = cluster_arguments(__doc__)
+    parser = arguments(__doc__)
     parser.prog = "scripts/apps django"
     parser.add_argument("--rounds", type=count, default=2, help="rounds of each fault")
     parser.add_argument("--recovery", type=positive, default=16.0, help="seconds of traffic after a fault")

@@ -15,7 +15,7 @@ from pathlib import Path
 from blackbox.network import reason_to_skip
 from blackbox.region import Client
 from blackbox.servers import REPOSITORY
-from common.report import cluster_arguments, finish, progress, verdict
+from common.report import arguments, finish, progress, verdict
 
 from .__main__ import count, positive
 from .fleets import KilnFleet
@@ -109,7 +109,7 @@ def measure(options: argparse.Namespace) -> dict[str, float]:
 
 
 def main() -> None:
-    parser = cluster_arguments(__doc__)
+    parser = arguments(__doc__)
     parser.prog = "scripts/apps near"
     add = parser.add_argument
     add("--objects", type=count, default=Django.objects, help="objects of the site")

@@ -1,1 +1,1 @@
-"""Helpers for all benchmark scripts: servers, a small client, arguments and reports."""
+"""Loads, arguments and reports for all benchmark scripts. Tests/Support/blackbox starts their servers."""

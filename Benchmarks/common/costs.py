@@ -9,7 +9,11 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from .servers import Server, default_ours
+from blackbox.servers import Server, kiln_binary
+
+SERVER_CPUS, GENERATOR_CPUS = {0}, {1}
+#: The servers that are compared, as `Server` names them.
+KINDS = ("kiln", "memcached")
 
 
 @dataclass(frozen=True)
@@ -19,6 +23,11 @@ class Costs:
     cpu_us: float
     faults: float
     run: dict[str, Any]
+
+
+def pinned(kind: str, memory_mib: int, *flags: str) -> Server:
+    """Starts Kiln or memcached with one thread on the servers' CPU."""
+    return Server(kind, "-t", "1", "-m", str(memory_mib), *flags, cpus=SERVER_CPUS)
 
 
 def cpu_seconds(pid: int) -> float:
@@ -33,7 +42,7 @@ def page_faults(pid: int) -> int:
 
 def bench(address: str, words: Sequence[str], cpus: set[int] | None = None) -> dict[str, Any]:
     """Runs `kiln bench load`, in which no request may fail, and returns its last run."""
-    program = os.environ.get("KILN_BENCH", default_ours())
+    program = os.environ.get("KILN_BENCH", str(kiln_binary()))
     command = [program, "bench", "load", "--server", address, "--quiet", "-o", "json", *words]
     pin = (lambda: os.sched_setaffinity(0, cpus)) if cpus else None
     done = subprocess.run(command, capture_output=True, text=True, preexec_fn=pin, check=False)
@@ -48,8 +57,9 @@ def bench(address: str, words: Sequence[str], cpus: set[int] | None = None) -> d
 
 def run_load(servers: Sequence[Server], words: Sequence[str], cpus: set[int] | None = None) -> Costs:
     """Sends a load without a warm-up to the first server, and returns what it costs all of them."""
-    cpu, faults = sum(cpu_seconds(one.pid) for one in servers), sum(page_faults(one.pid) for one in servers)
-    run = bench(f"127.0.0.1:{servers[0].port}", words, cpus)
-    cpu = sum(cpu_seconds(one.pid) for one in servers) - cpu
-    faults = sum(page_faults(one.pid) for one in servers) - faults
+    pids = [server.process.pid for server in servers]
+    cpu, faults = sum(map(cpu_seconds, pids)), sum(map(page_faults, pids))
+    run = bench(servers[0].name, words, cpus)
+    cpu = sum(map(cpu_seconds, pids)) - cpu
+    faults = sum(map(page_faults, pids)) - faults
     return Costs(cpu * 1e6 / run["requests"], faults / run["requests"], run)

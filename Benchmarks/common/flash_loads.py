@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable, Sequence
 from contextlib import ExitStack
 from dataclasses import dataclass
 
-from .servers import Server
+from blackbox.servers import Server
 
 #: About the memory that an item on flash takes with these keys.
 REFERENCE_BYTES = 75
@@ -33,26 +33,26 @@ class Writer:
     def write(self, numbers: Iterable[int], deleted: Iterable[int] = ()) -> None:
         """Deletes some keys, and then stores others; a refused value counts later as a miss."""
         numbers, step = list(numbers), max(1, 200_000 // len(self.value))
-        with self.server.client() as client:
+        with self.server.connect(60) as client:
             for number in deleted:
                 client.send(b"delete %b\r\n" % name(number))
-                client.line()
+                client.read_line()
             start = time.monotonic()
             for first in range(0, len(numbers), step):
                 time.sleep(max(0, start + first * self.seconds_each - time.monotonic()))
                 batch = numbers[first : first + step]
                 client.send(b"".join(b"set " + name(number) + self.command_end for number in batch))
                 for _ in batch:
-                    client.line()
+                    client.read_line()
 
     def miss_ratio(self, numbers: Sequence[int]) -> float:
         """Reads a sample of the keys once; a hit must have the right value."""
         sample = random.Random(2).sample(numbers, min(len(numbers), 5_000))
-        with self.server.client() as client:
+        with self.server.connect(60) as client:
             values = (client.get(name(number)) for number in sample)
             hits = [value == self.value for value in values if value is not None]
         if not all(hits):
-            raise ValueError(f"{self.server.label} has returned a wrong value")
+            raise ValueError(f"{self.server.kind} has returned a wrong value")
         return 1 - len(hits) / len(sample)
 
 
@@ -99,7 +99,7 @@ def read_slowly(_: Load, writer: Writer, keys: range) -> None:
             if count < SLOW_READERS:
                 reader = readers.enter_context(socket.socket())
                 reader.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
-                reader.connect(("127.0.0.1", writer.server.port))
+                reader.connect(writer.server.address)
                 # The reply is larger than the kernel's buffers.
                 reader.sendall(b"get%b\r\n" % ((b" " + name(len(keys) + count)) * 6))
             time.sleep(0.03)

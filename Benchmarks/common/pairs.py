@@ -40,11 +40,12 @@ class Run:
 
 @dataclass(frozen=True)
 class Side:
-    """The addresses that clients use, the processes that serve them, and `kiln bench --routing`."""
+    """The addresses that clients use, the processes that serve them, `kiln bench --routing`, and its other flags."""
 
     addresses: Sequence[str]
     pids: Sequence[int]
     routing: str = "sticky"
+    flags: Sequence[str] = ()
 
     def pin(self) -> None:
         """Moves every thread of the servers to their CPU."""
@@ -55,12 +56,13 @@ class Side:
     def store(self, keys: str) -> None:
         """Stores once each key that these options of `kiln bench load` describe."""
         words = f"--routing {self.routing} {keys} --load --clients 4 --requests 4 --warmup 0"
-        bench(",".join(self.addresses), words.split())
+        bench(",".join(self.addresses), [*words.split(), *self.flags])
 
     def run(self, load: str, seconds: float) -> Run:
         """Sends the load that these options of `kiln bench load` describe."""
         words = f"{load} --routing {self.routing} --seed {next(_SEEDS)} --warmup 0.1 --time {seconds}".split()
-        run = bench(",".join(self.addresses), [*words, "--server-pid", ",".join(map(str, self.pids))], {cpus()[1]})
+        words += [*self.flags, "--server-pid", ",".join(map(str, self.pids))]
+        run = bench(",".join(self.addresses), words, {cpus()[1]})
         commonest = max(run["operations"], key=lambda operation: operation["requests"])
         if commonest["operation"] != "set" and commonest["hit_ratio"] < MIN_HIT_RATIO:
             sys.exit(f"hit ratio {commonest['hit_ratio']:.3f} although all keys were stored; is the machine busy?")

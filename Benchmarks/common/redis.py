@@ -10,10 +10,12 @@ import os
 import socket
 import subprocess
 import sys
-import tempfile
-import time
 
-from .servers import START_SECONDS, Server, free_port
+from blackbox.restarting import free_port
+from blackbox.servers import Server
+from blackbox.waiting import wait_until
+
+from .costs import cpu_seconds
 
 TIMEOUT_SECONDS = 300
 # redis-benchmark fills __rand_int__ with twelve digits.
@@ -26,26 +28,18 @@ STORE_BATCH = 1000
 class RedisServer(Server):
     """A redis-server without persistence, its memory limited as the others' is."""
 
-    def __init__(self, label, *, memory_mb, cpus=None):
-        self.label = label
+    def __init__(self, memory_mib, cpus=None):
         self.port = free_port()
-        self._folder = tempfile.TemporaryDirectory()
-        self.command = [
-            "redis-server", "--port", str(self.port), "--bind", "127.0.0.1", "--save", "",
-            "--appendonly", "no", "--dir", self._folder.name, "--maxmemory", f"{memory_mb}mb",
-            "--maxmemory-policy", "allkeys-lru"]
-        self._log = tempfile.TemporaryFile()
-        pin = (lambda: os.sched_setaffinity(0, cpus)) if cpus else None
-        self.process = subprocess.Popen(
-            self.command, stdin=subprocess.DEVNULL, stdout=self._log, stderr=self._log,
-            preexec_fn=pin)
-        deadline = time.monotonic() + START_SECONDS
-        while self._ask(b"PING\r\n") != b"+PONG\r\n":
-            if time.monotonic() > deadline or self.process.poll() is not None:
-                log = self.log()
-                self.stop()
-                sys.exit(f"{label} did not start\n{log}")
-            time.sleep(0.02)
+        super().__init__("redis", "--maxmemory", f"{memory_mib}mb", cpus=cpus)
+
+    def _command(self):
+        return [
+            "redis-server", "--port", str(self.port), "--bind", self.loopback, "--save", "",
+            "--appendonly", "no", "--dir", str(self._directory), "--maxmemory-policy", "allkeys-lru",
+            *self.flags]
+
+    def _await_start(self):
+        wait_until(lambda: self._ask(b"PING\r\n") == b"+PONG\r\n", self.log)
 
     def _ask(self, request):
         try:
@@ -74,23 +68,15 @@ class RedisServer(Server):
         text = self._ask(b"INFO stats\r\n").decode()
         return int(text.split("keyspace_misses:")[1].split("\r\n")[0])
 
-    def cpu_seconds(self) -> float:
-        """Processor time of all its threads."""
-        total = 0
-        for thread in os.listdir(f"/proc/{self.pid}/task"):
-            with open(f"/proc/{self.pid}/task/{thread}/schedstat") as file:
-                total += int(file.read().split()[0])
-        return total / 1e9
-
     def measure(self, load, seconds, cpus) -> dict[str, float]:
-        """Reads by redis-benchmark for about `seconds`; figures as `Generator.measure` names them."""
+        """Reads by redis-benchmark for about `seconds`; figures as `generator.measure` names them."""
         rate = self._benchmark(load, 50_000, cpus)[0]
         requests = max(int(rate * seconds), 10_000)
-        misses, before = self.misses(), self.cpu_seconds()
+        misses, before = self.misses(), cpu_seconds(self.process.pid)
         rate, p50, p99 = self._benchmark(load, requests, cpus)
-        used = self.cpu_seconds() - before
+        used = cpu_seconds(self.process.pid) - before
         if self.misses() > misses:
-            sys.exit(f"{self.label}: {self.misses() - misses} misses where all keys were stored")
+            sys.exit(f"{self.kind}: {self.misses() - misses} misses where all keys were stored")
         return {"rps": rate, "srv_us/req": used / requests * 1e6, "p50_us": p50, "p99_us": p99}
 
     def _benchmark(self, load, requests, cpus):

@@ -10,62 +10,39 @@ import sys
 import time
 from pathlib import Path
 
-from .servers import default_ours
+from blackbox.servers import kiln_binary
 
 SCHEMA_VERSION = 1
 
 
-def _parser(description) -> argparse.ArgumentParser:
-    """Creates a parser with the options common to all scripts."""
-    # A script that is told to stop must still stop its servers: turn the signal into an exit.
-    signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
-    parser = argparse.ArgumentParser(
-        description=description, formatter_class=argparse.ArgumentDefaultsHelpFormatter)
-    parser.add_argument("--json", metavar="FILE", help="write the JSON there as well")
-    return parser
-
-
-def arguments(description, *, pairs=None) -> argparse.ArgumentParser:
-    """A parser with the flags that scripts share which measure servers beside each other."""
-    parser = _parser(description)
-    parser.add_argument("--ours", default=default_ours(), help="our server (env KILN_BINARY)")
-    parser.add_argument("--peer", default=os.environ.get("MEMCACHED_BINARY", "memcached"),
-                        help="the server it is held against (env MEMCACHED_BINARY)")
-    if pairs is not None:
-        parser.add_argument("--pairs", type=int, default=pairs,
-                            help="times that both servers are measured, in turn")
-    return parser
-
-
-def add_markdown_option(parser: argparse.ArgumentParser) -> None:
-    """Adds --markdown, which Benchmarks/record.py sets through the environment."""
-    parser.add_argument("--markdown", metavar="FILE", type=Path,
-                        default=os.environ.get("BENCH_MARKDOWN"),
-                        help="write the tables there as well (env BENCH_MARKDOWN)")
-
-
-def arguments_without_servers(description) -> argparse.ArgumentParser:
-    """Creates a parser for a script that starts no server."""
-    parser = _parser(description)
-    add_markdown_option(parser)
-    return parser
-
-
 class _NameBinary(argparse.Action):
-    """Clusters are started by the modules of the test suites, which find Kiln by its variable."""
+    """Servers are started by the modules of the test suites, which find Kiln by its variable."""
 
     def __call__(self, parser, options, value, flag=None):
         os.environ["KILN_BINARY"] = value
         setattr(options, self.dest, value)
 
 
-def cluster_arguments(description) -> argparse.ArgumentParser:
-    """A parser with the flags that scripts share which start whole clusters."""
-    parser = _parser(description)
-    parser.add_argument("--ours", default=default_ours(), action=_NameBinary,
+def arguments(description) -> argparse.ArgumentParser:
+    """Creates a parser with the options common to all scripts."""
+    # A script that is told to stop must still stop its servers: turn the signal into an exit.
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
+    parser = argparse.ArgumentParser(
+        description=description, formatter_class=argparse.ArgumentDefaultsHelpFormatter)
+    parser.add_argument("--json", metavar="FILE", help="write the JSON there as well")
+    parser.add_argument("--ours", default=str(kiln_binary()), action=_NameBinary,
                         help="Kiln's program (env KILN_BINARY)")
-    add_markdown_option(parser)
+    # Benchmarks/record.py sets the variable.
+    parser.add_argument("--markdown", metavar="FILE", type=Path,
+                        default=os.environ.get("BENCH_MARKDOWN"),
+                        help="write the tables there as well (env BENCH_MARKDOWN)")
     return parser
+
+
+def add_former_option(parser: argparse.ArgumentParser) -> None:
+    """Adds --former, for a script that compares two builds of Kiln."""
+    parser.add_argument("--former", default=os.environ.get("KILN_FORMER_BINARY"),
+                        help="a build to compare with (env KILN_FORMER_BINARY)")
 
 
 def progress(text):

@@ -7,7 +7,7 @@ import traceback
 from dataclasses import replace
 
 from applications.__main__ import count, positive, some_of, stop_on_first_signal
-from common.report import cluster_arguments, progress
+from common.report import arguments, progress
 from common.targets import Verdict, conclude, holds, shown
 
 from .clients import KEPT_ITEMS, LIBRARIES, TRAFFIC_KEYS
@@ -15,7 +15,7 @@ from .plays import PLAYS, Job
 
 
 def parse_options() -> argparse.Namespace:
-    parser = cluster_arguments(__doc__)
+    parser = arguments(__doc__)
     parser.prog = "scripts/one-hop"
     add = parser.add_argument
     add("--plays", type=some_of(PLAYS), default=",".join(PLAYS), help="the plays")
@@ -37,7 +37,7 @@ def run(job: Job) -> list[Verdict]:
     except Exception:
         traceback.print_exc()
         verdicts = [holds("the play ran to its end", False)]
-    progress(f"{title}: {'ok' if all(verdict.passes for verdict in verdicts) else 'MISSED'}")
+    progress(f"{title}: {'ok' if all(verdict.is_reached for verdict in verdicts) else 'MISSED'}")
     return [replace(verdict, figure=f"{title}: {verdict.figure}") for verdict in verdicts]
 
 

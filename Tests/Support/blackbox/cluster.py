@@ -7,6 +7,7 @@ import signal
 import subprocess
 import tempfile
 import time
+from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any, Self
 
@@ -71,7 +72,11 @@ class Node(Server):
 
 
 class Cluster:
-    """Nodes that share their keys; node 0 founds it."""
+    """Nodes that share their keys; node 0 founds it.
+
+    `own_flags` returns the further flags of the node with a number. In any flag, `{node}` becomes the node's name, and
+    `{directory}` a folder that is removed with the cluster. `options` are those of `Server`, for each node.
+    """
 
     def __init__(
         self,
@@ -80,7 +85,11 @@ class Cluster:
         disks: bool = True,
         threads: int = 1,
         client_ports: dict[int, int] | None = None,
+        own_flags: Callable[[int], Sequence[str]] = lambda _: (),
+        **options: Any,
     ):
+        self.own_flags = own_flags
+        self._node_options = options
         self.directory = Path(tempfile.mkdtemp(prefix="kiln-cluster-"))
         self.weights = weights
         self.flags = flags
@@ -106,11 +115,14 @@ class Cluster:
         others = [node.peer for node in self.nodes if node.is_running()]
         if others:
             flags += ["--join", ",".join(others)]
-        return self.launch(number, flags)
+        return self.launch(number, self._filled_in(number, [*flags, *self.own_flags(number)]))
+
+    def _filled_in(self, number: int, flags: Sequence[str]) -> list[str]:
+        return [str(flag).replace("{node}", f"n{number}").replace("{directory}", str(self.directory)) for flag in flags]
 
     def launch(self, number: int, flags: list[str]) -> Node:
-        """Starts a node; some clusters give each flags of its own, or another build."""
-        return Node(*flags)
+        """Starts a node; a subclass may start it in another way."""
+        return Node(*flags, **self._node_options)
 
     def restart(self, number: int) -> None:
         """Starts a node again that has ended, with what its directory holds."""

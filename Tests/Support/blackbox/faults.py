@@ -3,7 +3,6 @@
 import os
 import shutil
 import tempfile
-import time
 from pathlib import Path
 
 from .cluster import Cluster, Node
@@ -89,12 +88,8 @@ def fill(cluster: Cluster) -> None:
             connection.read_line()
 
 
-def go_through(points: list[str]) -> dict[str, float]:
-    """Lets a node die at each of the points; its return makes the hand-offs of the next.
-
-    Gives the seconds until the ring was whole again after each death.
-    """
-    seconds = {}
+def go_through(points: list[str]) -> None:
+    """Lets a node die at each of the points; its return makes the hand-offs of the next."""
     with FaultyCluster([1, 1, 1]) as cluster:
         await_balance(cluster)
         fill(cluster)
@@ -103,12 +98,9 @@ def go_through(points: list[str]) -> dict[str, float]:
             add(cluster)
             for place, point in enumerate(points):
                 number = wait_until(cluster.fallen, f"a node ends at {point}", 40)[0]
-                start = time.monotonic()
                 await_removal(cluster, f"n{number}")
-                seconds[point] = time.monotonic() - start
                 fill(cluster)
                 if place + 1 < len(points):
                     cluster.arm(points[place + 1])
                 cluster.restart(number)
             await_balance(cluster)
-    return seconds

@@ -4,6 +4,7 @@ import signal
 import socket
 import subprocess
 import tempfile
+from collections.abc import Sequence
 from pathlib import Path
 
 from .servers import kiln_binary
@@ -22,12 +23,14 @@ def accepts(path: Path) -> bool:
 class NearNode:
     """Connects to ``servers`` like a client, and shares its memory at ``path``."""
 
-    def __init__(self, servers: str, path: Path, *flags: str | Path, awaits_serving: bool = True):
+    def __init__(
+        self, servers: str, path: Path, *flags: str | Path, awaits_serving: bool = True, program: Sequence[str] = ()
+    ):
         def is_ready() -> bool:
             return "serving on" in self.log() if awaits_serving else path.is_socket()
 
         self._output = tempfile.NamedTemporaryFile(prefix="kiln-near-")
-        words = [kiln_binary(), "near", servers, "-s", path, *flags]
+        words = [*(program or [kiln_binary()]), "near", servers, "-s", path, *flags]
         self.process = subprocess.Popen(words, stdin=subprocess.DEVNULL, stdout=self._output, stderr=self._output)
         try:
             wait_until(lambda: is_ready() or self.process.poll() is not None, self.log, 60)

@@ -297,7 +297,7 @@ class NetworkCluster(Cluster):
 
     def _start(self, number: int) -> Node:
         flags = ["-t", "1", "-m", "64", "--node-name", f"n{number}"]
-        flags += [flag.replace("{node}", f"n{number}") for flag in self.flags]
+        flags += self._filled_in(number, self.flags)
         flags += ["--data-dir", str(self.directory / f"n{number}")]
         others = [node.peer for node in self.nodes if node.is_running()]
         if others:

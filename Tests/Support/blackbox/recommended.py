@@ -137,7 +137,7 @@ class RecommendedCluster(Cluster):
 
     `backups` and `init` are for `kiln init`. No key is backed up unless `backups` names prefixes, or is None for the
     default ones. `settings` are lines that an operator adds to the description before installing the folders.
-    `flags` are added to each node's command line, and `{node}` in one becomes the node's name.
+    `flags` are added to each node's command line, with the placeholders of `Cluster`.
     `node.kill()` leaves a node down; `crash` also restarts it as its unit does.
     """
 
@@ -197,7 +197,7 @@ class RecommendedCluster(Cluster):
             place = self.network.add_node()
             self._init("--add", f"{name}={Network.address(place)}")
             self._install(name, place, name, "kiln")
-        return self.launch(number, ["-t", str(self.threads), *(flag.replace("{node}", name) for flag in self.flags)])
+        return self.launch(number, ["-t", str(self.threads), *self._filled_in(number, self.flags)])
 
     def launch(self, number: int, flags: list[str]) -> Node:
         return Service(self.machines[f"n{number}"], self._folders / "admin", *flags)

@@ -1,7 +1,8 @@
 """Starting and stopping the server under test, and Debian's memcached as the reference.
 
 The server under test is Kiln unless ``KILN_TEST_SERVER=memcached`` puts memcached in its place,
-which checks the suites themselves. ``KILN_BINARY`` names the executable.
+which checks the suites themselves. ``KILN_BINARY`` and ``MEMCACHED_BINARY`` name the executables.
+The benchmarks start their servers with this module too.
 """
 
 import ctypes
@@ -14,7 +15,7 @@ import signal
 import ssl
 import subprocess
 import tempfile
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from .waiting import wait_until
@@ -49,6 +50,18 @@ def kiln_binary() -> Path:
     return Path(os.environ.get("KILN_BINARY", REPOSITORY / ".build/release/kiln"))
 
 
+def memcached_binary() -> str:
+    """The reference's executable."""
+    return os.environ.get("MEMCACHED_BINARY", "memcached")
+
+
+def process_status(pid: int, field: str) -> int:
+    """A field of /proc/PID/status, in its own unit (kB for sizes)."""
+    match = re.search(rf"^{field}:\s+(\d+)", Path(f"/proc/{pid}/status").read_text(), re.MULTILINE)
+    assert match, f"no {field} in /proc/PID/status"
+    return int(match.group(1))
+
+
 def is_listening(path: Path) -> bool:
     """True once a Unix socket accepts connections; its file exists before that."""
     rows = (line.split(maxsplit=7) for line in Path("/proc/net/unix").read_text().splitlines())
@@ -56,7 +69,11 @@ def is_listening(path: Path) -> bool:
 
 
 class Server:
-    """One running server process, listening on a port of 127.0.0.1 that it chose itself."""
+    """One running server process, listening on a port of 127.0.0.1 that it chose itself.
+
+    `program` replaces the words that name the executable, `variables` are added to the environment, and `cpus` are
+    the only ones that the process may use.
+    """
 
     #: The address that its lists and its log have for clients of these tests.
     sees_clients_at = "127.0.0.1"
@@ -75,7 +92,12 @@ class Server:
         login: bytes = b"",
         descriptors: tuple[int, ...] = (),
         loopback: str = "127.0.0.1",
+        program: Sequence[str] = (),
+        variables: Mapping[str, str] | None = None,
+        cpus: set[int] | None = None,
     ):
+        self._program = program or [memcached_binary() if kind == "memcached" else str(kiln_binary())]
+        self._cpus = cpus
         self.loopback = loopback
         self.kind = kind
         self.context = context  # For clients that use TLS.
@@ -86,7 +108,7 @@ class Server:
         self._directory = Path(tempfile.mkdtemp(prefix="kiln-test-"))
         self._ports_file = self._directory / "ports"
         self.log_path = self._directory / "log"
-        environment = dict(os.environ)
+        environment = {**os.environ, **(variables or {})}
         environment["MEMCACHED_PORT_FILENAME"] = str(self._ports_file)
         environment["SWIFT_BACKTRACE"] = "enable=no"  # A crash must show as a dead process at once.
         with self.log_path.open("wb") as log:
@@ -157,11 +179,7 @@ class Server:
         return self.log_path.read_text(errors="replace")
 
     def status(self, field: str) -> int:
-        """A field of /proc/PID/status, in its own unit (kB for sizes)."""
-        text = Path(f"/proc/{self.process.pid}/status").read_text()
-        match = re.search(rf"^{field}:\s+(\d+)", text, re.MULTILINE)
-        assert match, f"no {field} in /proc/PID/status"
-        return int(match.group(1))
+        return process_status(self.process.pid, field)
 
     def resident_bytes(self) -> int:
         """Allocated memory, without the code pages that a node drops and maps again; 0 under a sanitizer."""
@@ -212,25 +230,17 @@ class Server:
         self.stop()
 
     def _command(self) -> list[str]:
-        if self._unix_socket is not None:
-            server = ["memcached", "-u", "root"] if self.kind == "memcached" else [str(kiln_binary()), "serve"]
-            return [*server, "-s", str(self._unix_socket), *self.flags]
         if self.kind == "memcached":
-            return ["memcached", "-l", self.loopback, "-p", "-1", "-U", "0", "-u", "root", *self.flags]
-        return [
-            str(kiln_binary()),
-            "serve",
-            "-l",
-            self.loopback,
-            "-p",
-            "0",
-            "--ports-file",
-            str(self._ports_file),
-            *self.flags,
-        ]
+            words, ports = ["-u", "root"], ["-p", "-1", "-U", "0"]
+        else:
+            words, ports = ["serve"], ["-p", "0", "--ports-file", str(self._ports_file)]
+        words += ["-s", str(self._unix_socket)] if self._unix_socket else ["-l", self.loopback, *ports]
+        return [*self._program, *words, *self.flags]
 
     def _prepare_child(self) -> None:
         _LIBC.prctl(PR_SET_PDEATHSIG, signal.SIGKILL)  # No server outlives a killed test run.
+        if self._cpus:
+            os.sched_setaffinity(0, self._cpus)
         hard = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
         limit = hard if self._open_files is None else self._open_files
         resource.setrlimit(resource.RLIMIT_NOFILE, (limit, limit))

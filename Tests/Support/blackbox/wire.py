@@ -128,6 +128,14 @@ class Connection:
         """Stores a value; returns the reply line."""
         return self.ask_line(b"set %b %d %d %d\r\n%b\r\n" % (key, flags, ttl, len(value), value))
 
+    def barrier(self) -> list[bytes]:
+        """Waits until all commands that were sent are done, and returns the lines of their replies."""
+        self.send(b"version\r\n")
+        lines = []
+        while not (line := self.read_line()).startswith(b"VERSION"):
+            lines.append(line)
+        return lines
+
     def close(self) -> None:
         self.socket.close()
 

@@ -1,4 +1,4 @@
-"""Tests that `make figures` records the pages that the README quotes."""
+"""Tests that `make figures` records the pages that the README quotes, and that some task runs every benchmark."""
 
 import re
 import subprocess
@@ -15,6 +15,15 @@ import figures  # noqa: E402
 from common.plot import bar_chart  # noqa: E402
 
 MAX_PAGES = 16
+#: The tools that record pages and their input, and the check that `make one-hop` and `make release-check` run.
+NOT_BENCHMARKS = {"figures.py", "record.py", "replay/record_pages.py", "one_hop/__main__.py"}
+#: How the command begins for each benchmark that needs a Python environment of its own.
+LAUNCHERS = {
+    "Peers/near.py": "scripts/bench-near",
+    "applications/__main__.py": "scripts/apps --",
+    "applications/logouts.py": "scripts/apps django",
+    "applications/near.py": "scripts/apps near",
+}
 
 
 def linked_results(page: Path) -> set[str]:
@@ -30,6 +39,18 @@ def test_the_results_are_few_and_all_listed() -> None:
     pages = {page.stem for page in BENCHMARKS.glob("Results/*.md")} | set(figures.PAGES)
     assert len(pages) <= MAX_PAGES
     assert pages == linked_results(BENCHMARKS / "README.md")
+
+
+def test_every_benchmark_writes_a_page_or_is_run_by_make_bench() -> None:
+    pages = "".join(page.read_text() for page in BENCHMARKS.glob("Results/*.md"))
+    commands = [*re.findall(r"\*\*Command:\*\* (.*)", pages), *figures.PAGES.values()]
+    commands += re.findall(r"(?m)^ +\[\w+\]=(.*)", (BENCHMARKS.parent / "scripts/bench").read_text())
+    scripts = {file for file in BENCHMARKS.rglob("*.py") if '__name__ == "__main__"' in file.read_text()}
+    scripts |= {*BENCHMARKS.glob("[PS]*/*.py"), *BENCHMARKS.glob("*/__main__.py")}
+    # The drivers are the clients of a benchmark.
+    names = {str(script.relative_to(BENCHMARKS)) for script in scripts if script.parent.name != "drivers"}
+    unused = {name for name in names if LAUNCHERS.get(name, f"Benchmarks/{name}") not in "\n".join(commands)}
+    assert unused - NOT_BENCHMARKS == set()
 
 
 def test_named_pages_are_recorded_even_after_one_fails(

@@ -22,7 +22,8 @@ def test_a_result_names_its_commit_machine_command_and_the_memcached_that_ran(tm
     peer.write_text("#!/bin/sh\necho memcached 9.8.7\n")
     peer.chmod(0o755)
     program = (
-        "import os, pathlib, subprocess; ran = subprocess.check_output(['memcached'], text=True);"
+        "import os, pathlib, subprocess;"
+        " ran = subprocess.check_output([os.environ['MEMCACHED_BINARY']], text=True);"
         " pathlib.Path(os.environ['BENCH_MARKDOWN']).write_text('# Title\\n\\nran ' + ran)"
     )
     done = record(tmp_path, program, MEMCACHED_BINARY=str(peer))
@@ -48,7 +49,7 @@ def test_a_missed_target_is_recorded_from_the_printed_table(tmp_path):
         ("print('half a table'); 1 / 0", (), {}, "nothing was recorded"),
         (f"{REPORT}; raise SystemExit(2)", (), {}, "nothing was recorded"),
         ("", ("--ours", "other"), {}, "cannot be recorded"),
-        ("", ("--peer=other",), {}, "cannot be recorded"),
+        ("", ("--markdown=other",), {}, "cannot be recorded"),
         ("", (), {"commit": ()}, "must be given together"),
         ("", (), {"MEMCACHED_BINARY": "/no/such/memcached"}, "not an executable"),
     ],
@@ -63,12 +64,12 @@ def test_a_failed_or_mislabelled_run_keeps_the_previous_result(tmp_path, program
 def test_a_script_writes_its_title_method_tables_and_plot_but_no_targets(tmp_path):
     program = f"""
 import sys
-sys.path.insert(0, {str(RECORD.parent)!r})
+sys.path[:0] = [{str(RECORD.parent)!r}, {str(RECORD.parents[1] / "Tests/Support")!r}]
 from common.page import show_table, write_page
 from common.plot import write_plot
-from common.report import arguments_without_servers
+from common.report import arguments
 from common.targets import at_most, conclude
-options, verdicts = arguments_without_servers("").parse_args(), [at_most("ratio", 2.0, 1.7)]
+options, verdicts = arguments("").parse_args(), [at_most("ratio", 2.0, 1.7)]
 blocks = ["word\\n    " * 30, "", "- one\\n    item\\n    - another", show_table(["load", "us"], [["get", 7]])]
 write_page(options, "Title", [*blocks, write_plot(options, "Cost", {{"get": {{"Kiln": 7}}}})])
 conclude("sample", options, {{}}, verdicts)

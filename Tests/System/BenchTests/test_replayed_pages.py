@@ -122,15 +122,15 @@ def test_incomplete_output_of_the_replayer_is_an_error() -> None:
     [((0.5, 1.2, 0.3), []), ((0.6, 0.7, 0.3), ["a"]), ((0.2, 0.2, 1.3), ["c"]), ((0.6, 0.6, 0.7), ["a", "b"])],
 )
 def test_two_applications_must_gain_and_the_third_may_lose(ratios: tuple[float, ...], missed: list[str]) -> None:
-    assert [one.figure[0] for one in targets(dict(zip("abc", ratios, strict=True))) if not one.passes] == missed
+    assert [one.figure[0] for one in targets(dict(zip("abc", ratios, strict=True))) if not one.is_reached] == missed
 
 
 @pytest.mark.parametrize(("round_trip_ms", "hits", "misses"), [(0.25, 2, 0), (0.4, 2, 1), (0.1, 2, 1), (0.25, 1, 1)])
 def test_a_wrong_round_trip_or_a_lost_item_fails_the_run(round_trip_ms: float, hits: int, misses: int) -> None:
     verdicts = judge({LOADS["sessions"]: {0.25: result_of(round_trip_ms, hits)}})
-    assert sum(not one.passes for one in verdicts) == misses
+    assert sum(not one.is_reached for one in verdicts) == misses
 
 
 def test_too_few_pairs_fail_the_run() -> None:
     verdicts = judge({load: {0.25: result_of()} for load in LOADS.values()})
-    assert [one.figure for one in verdicts if not one.passes] == ["pairs of runs"]
+    assert [one.figure for one in verdicts if not one.is_reached] == ["pairs of runs"]

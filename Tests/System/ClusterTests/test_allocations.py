@@ -42,7 +42,7 @@ def counted(tmp_path_factory: pytest.TempPathFactory) -> Iterator[CountedCluster
     if record.exists() and record.read_text() == "core\n":
         pytest.skip("an unoptimised node allocates: run `scripts/build-tests kiln` first")
     library = tmp_path_factory.mktemp("allocations") / "count_malloc.so"
-    source = REPOSITORY / "Benchmarks/malloc/count_malloc.c"
+    source = REPOSITORY / "Tests/Support/count_malloc.c"
     subprocess.run(["cc", "-O2", "-shared", "-fPIC", "-fno-builtin", "-o", library, source], check=True)
     with CountedCluster(library) as cluster:
         yield cluster

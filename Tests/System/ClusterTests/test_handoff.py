@@ -7,7 +7,7 @@ import pytest
 
 from bench import end_of, start
 from blackbox.cluster import Cluster, Node, run_kiln
-from blackbox.faults import add, await_balance, go_through
+from blackbox.faults import POINTS, add, await_balance, go_through
 from blackbox.judging import judging_clients
 from blackbox.timing import Timing
 from blackbox.waiting import wait_until
@@ -119,10 +119,10 @@ def test_a_large_value_that_comes_while_its_key_moves_is_stored() -> None:
             assert all(connection.get(key) == value for key in keys)
 
 
-@pytest.mark.parametrize("point", ["source-stops", "target-complete", "leader-switches"])
-def test_whoever_dies_in_a_hand_off_leaves_one_owner_and_nothing_stale(point: str) -> None:
-    # The other places: Benchmarks/Scenarios/hand_offs.py.
-    go_through([point])
+# A node that dies often is kept out for longer each time, so a cluster has three deaths.
+@pytest.mark.parametrize("points", [POINTS[first::5] for first in range(5)], ids="+".join)
+def test_whoever_dies_in_a_hand_off_leaves_one_owner_and_nothing_stale(points: list[str]) -> None:
+    go_through(points)
 
 
 def test_writers_of_large_values_are_throttled_so_that_a_drain_ends() -> None:

@@ -113,6 +113,22 @@ def test_a_full_node_stays_near_its_limit(threads):
         await_bound(server)
 
 
+def test_changing_sizes_neither_grow_a_full_node_nor_bring_back_old_values():
+    """Each size replaces a random part of the previous values, which fragments the memory."""
+    generator, sizes = random.Random(1), {}
+    keys = [b"key%d" % number for number in range(30_000)]
+    with Server("kiln", "-m", "64", "-t", "2") as server, server.connect() as client:
+        for size in (3_000, 1_000_000, 100, 40_000, 700, 200_000, 9_000):
+            written = generator.sample(keys, min(len(keys) // 2, LIMIT // size))
+            store(server, written, size)
+            sizes |= dict.fromkeys(written, size)
+            found = {key: client.get(key) for key in generator.sample(list(sizes), 200) + written[-10:]}
+            assert any(found.values())
+            assert [key for key, data in found.items() if data not in (None, value(key, sizes[key]))] == []
+        assert int(server.statistics()["evictions"]) > 0
+        await_bound(server)
+
+
 @pytest.mark.alone
 @pytest.mark.parametrize("threads", [1, 4])
 def test_a_burst_of_forwarded_reads_is_bounded_answered_and_released(threads):

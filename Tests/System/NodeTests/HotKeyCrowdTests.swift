@@ -65,8 +65,8 @@ import Testing
         return times.sorted()
     }
 
-    // The limits hold for 99 % of crowds on an idle machine (Benchmarks/Scenarios). This checks the
-    // median, and that every crowd is detected. It is timed, so only `make release-check` runs it.
+    // The limits hold for 99 % of crowds on an idle machine. This checks the median, and that every
+    // crowd is detected. It is timed, so only `make release-check` runs it.
     @Test(
         "a crowd is listed in time: 20 % within 750 ms, 60 % within 300 ms",
         arguments: [(2, Duration.milliseconds(750)), (6, .milliseconds(300))])
