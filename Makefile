@@ -1,7 +1,7 @@
 # Every task of the project by name; each is a script in scripts/ that can be run by itself.
 # `make help` prints the comments that begin with two number signs; `##@` begins a group.
 
-.PHONY: test-asan test-tsan fuzz-night help build dist package package-test run demo test test-full test-stress release-check check clients apps one-hop chart restarts bench figures lint setup install completions manuals asan tsan fuzz simulate soak mutants torture torture-teeth soak-node
+.PHONY: fuzz-night help build dist package package-test run demo test test-full test-stress release-check clients apps one-hop chart restarts bench figures lint setup install completions manuals asan tsan fuzz simulate mutants torture torture-teeth soak-node
 .DEFAULT_GOAL := help
 
 ARGS ?=
@@ -122,8 +122,3 @@ figures:  ## record every figure of the README in Benchmarks/Results; ARGS=pool 
 
 help:  ## list the tasks
 	@sed -nE 's/^##@ (.*)/\n\1/p; s/^([a-z-]+):.*## /  \1\t/p' $(MAKEFILE_LIST) | expand -t 17
-
-check: test
-soak: release-check
-test-asan: asan
-test-tsan: tsan

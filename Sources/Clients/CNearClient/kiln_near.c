@@ -43,9 +43,6 @@ enum {
 /// An internal state: the node has not replied yet.
 enum { ASKED = 1 };
 
-/// The fixed inode of the kernel's initial time namespace (PROC_TIME_INIT_INO).
-static const uint32_t INITIAL_TIME_NAMESPACE = 0xEFFFFFFAu;
-
 /// The address ranges of a region. They stay mapped after a detach, because a thread may still be reading.
 struct place {
     struct near_view view;
@@ -169,12 +166,8 @@ static int has_same_clock(const char *header) {
     uint32_t const theirs = (uint32_t)near_load_relaxed(header + NEAR_AT_TIME_NAMESPACE);
     if (ours == theirs) return 1;
     uint64_t offset;
-    if (!read_clock_offset(ours, &offset)) return 0;
-    if (near_load_relaxed(header + NEAR_AT_HAS_OFFSET) == 1) {
-        return offset == near_load_relaxed(header + NEAR_AT_CLOCK_OFFSET);
-    }
-    // An older node does not publish its offset, but that of the initial namespace is always 0.
-    return theirs == INITIAL_TIME_NAMESPACE && offset == 0;
+    return read_clock_offset(ours, &offset) && near_load_relaxed(header + NEAR_AT_HAS_OFFSET) == 1
+        && offset == near_load_relaxed(header + NEAR_AT_CLOCK_OFFSET);
 }
 
 /// Maps the files that the node has sent, and returns the new state.

@@ -78,7 +78,7 @@ extension CoherenceMessage {
         public var writeWaits: [WriteWaits] = []
         /// The node's own problems, one bit each.
         public var concerns: UInt64 = 0
-        /// The node's recent failures; nil from Kiln 0.3.0.
+        /// The node's recent failures.
         public var health: NodeHealth?
         /// The node's guests that have a problem.
         public var guests: [GuestNote] = []

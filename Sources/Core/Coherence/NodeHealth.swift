@@ -18,7 +18,7 @@ public struct NodeHealth: Equatable, Sendable {
     public var flashProblem = ""
     /// The size of the backed-up items, including those that the node holds for others.
     public var backupBytes = 0
-    /// The size up to which backed-up items are not evicted; nil from Kiln 0.4.0.
+    /// The size up to which backed-up items are not evicted; nil if the node has not reported.
     public var reserveBytes: Int?
     /// The backed-up items that the node's process has evicted.
     public var backupEvictions = 0

@@ -40,8 +40,7 @@ extension Command {
             writer.presentBytes([], field: 51)
             writer.presentFixed64(node.value, field: 35)
         case .flushPrefixes(let prefixes, let number):
-            // Older releases decode this as unpinning an invalid key, which does nothing. That is
-            // safe because prefix flushes are refused while any member runs an older release.
+            // Older releases decode this as unpinning an invalid key, which does nothing.
             writer.presentBytes([], field: 51)
             writer.part(Flush(prefixes: prefixes, sweptThrough: number), field: 15)
         case .followMode(let mode):

@@ -222,19 +222,7 @@ extension ControlPlaneInstance {
 
     /// Returns true if a node's release is too old for it to be a member.
     func isTooOld(_ known: SWIMInstance.Member) -> Bool {
-        let release = settings.release
-        let hasRoles = state.topology?.hasBackupRoles == true
-        return known.metadata.protocolVersion
-            < max(release.oldestVersion, hasRoles ? release.backupRolesVersion : 0)
-    }
-
-    /// Returns true if every member's release has the feature of a protocol version.
-    public func supports(_ version: UInt16) -> Bool {
-        state.topology?.members.allSatisfy { member in
-            // After a full restart, SWIM may not know a member that has not returned yet.
-            let known = member.id == id ? swim.myself : swim.member(member.id)
-            return known?.metadata.protocolVersion ?? member.protocolVersion >= version
-        } ?? false
+        known.metadata.protocolVersion < settings.release.oldestVersion
     }
 
     /// Returns true if a node is ready to be added to the routing table.

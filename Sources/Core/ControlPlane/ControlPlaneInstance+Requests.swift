@@ -27,9 +27,7 @@ extension ControlPlaneInstance {
             return flush(prefix, ticket, at: now, &effects)
         case .newEpoch: command = .newEpoch
         case .answer(let softly): command = .answer(softly: softly)
-        case .failOver(let isFast):
-            guard !isFast || !hasOlderRelease else { return refuse(.olderRelease) }
-            command = .failOver(fast: isFast)
+        case .failOver(let isFast): command = .failOver(fast: isFast)
         case .followMode(let mode):
             guard mode == .off || topology.placement.mayFollow else { return refuse(.notFollowing) }
             command = .followMode(mode)

@@ -26,7 +26,7 @@ public enum Event: Equatable, Sendable {
     /// The member was not added or updated, because the routing table cannot accommodate its
     /// weight.
     case memberRefused(Member)
-    /// The node cannot join, because the cluster follows its clients and the node's release cannot.
+    /// The node cannot join, because its release is too old.
     case releaseRefused(name: String)
     /// A member's SWIM status has changed.
     case memberChanged(name: String, SWIMInstance.Status)

@@ -74,8 +74,7 @@ extension Message {
 extension LeaseRequest: ProtobufMessage {
     package static var blank: Self {
         Self(
-            clock: 0, bootID: 0, installedEpoch: 0, settledEpoch: 0, mayVote: false,
-            knownFlush: .max, sweptFlush: .max)
+            clock: 0, bootID: 0, installedEpoch: 0, settledEpoch: 0, mayVote: false)
     }
 
     package mutating func visit(_ fields: inout ProtobufFields) throws(ProtobufError) {
@@ -84,12 +83,12 @@ extension LeaseRequest: ProtobufMessage {
         try fields.varint(3, &installedEpoch)
         try fields.varint(4, &settledEpoch)
         try fields.bool(5, &mayVote)
-        // Write these fields even if they are 0, because 0.2.0 takes missing ones for an older
-        // release without prefix flushes.
+        // Write these fields even if they are 0, because 0.5.0 takes a node that omits them to know
+        // every flush.
         var (known, swept) = (Optional(knownFlush), Optional(sweptFlush))
         try fields.varint(6, &known)
         try fields.varint(7, &swept)
-        (knownFlush, sweptFlush) = (known ?? .max, swept ?? .max)
+        (knownFlush, sweptFlush) = (known ?? 0, swept ?? 0)
         try fields.bool(8, &willVote)
         try fields.varint(17, &restampedEpoch)
         try fields.code(40, &restart)
@@ -122,10 +121,7 @@ extension LeaseResponse: ProtobufMessage {
         try fields.varint(7, &commitIndex)
         try fields.varint(8, &spreadFlush)
         try fields.varint(9, &sweptFlush)
-        // Written even if it is 0, because 0.2.0 takes a missing field for an older leader.
-        var latest = Optional(latestFlush)
-        try fields.varint(10, &latest)
-        latestFlush = latest ?? 0
+        try fields.varint(10, &latestFlush)
         try fields.bool(40, &isRestartNoted)
     }
 }

@@ -74,8 +74,6 @@ public enum Answer: Equatable, Sendable {
         case noCluster
         /// The follow mode is not `on`, or the placement is one that never follows the clients.
         case notFollowing
-        /// A member runs a release without this feature.
-        case olderRelease
     }
 }
 

@@ -114,8 +114,6 @@ public struct Release: Equatable, Sendable {
     public var number: UInt32 = 0
     /// The oldest protocol version that a node must support to be admitted.
     public var oldestVersion: UInt16 = 1
-    /// The protocol version that all members need before a table gets backup roles.
-    public var backupRolesVersion = UInt16.max
 }
 
 /// The way in which a node stops gracefully, and the times that it gets for each step.

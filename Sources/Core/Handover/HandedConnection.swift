@@ -79,8 +79,6 @@ package struct HandedConnection: Equatable, Sendable {
     package private(set) var input: [UInt8] = []
     /// The replies that the socket has not taken.
     package var unread: [Extent] = []
-    /// The same replies as bytes, in a record from or for a release without ``unread``.
-    package private(set) var output: [UInt8] = []
 
     package init(descriptor: Int32) { self.descriptor = descriptor }
 
@@ -123,17 +121,6 @@ package struct HandedConnection: Equatable, Sendable {
         }
     }
 
-    /// Appends the result of ``unsentPieces(_:values:sent:)`` to ``output``.
-    package mutating func keepOutput(
-        _ bytes: [UInt8], values: [(offset: Int, bytes: UnsafeRawBufferPointer)], sent: Int
-    ) {
-        bytes.withUnsafeBytes { bytes in
-            for piece in Self.unsentPieces(bytes, values: values, sent: sent) {
-                output += piece.bytes.dropFirst(piece.sent)
-            }
-        }
-    }
-
     /// Returns the phase in which the heir continues, or nil if it must close the connection.
     ///
     /// - Parameters:
@@ -164,7 +151,6 @@ extension HandedConnection: ProtobufMessage {
         try fields.part(7, &retrieval)
         try fields.int(8, &bytesToSwallow)
         try fields.bytes(9, &input, limit: .max)
-        try fields.bytes(10, &output, limit: .max)
         try fields.bool(11, &awaitsResult)
         try fields.bytes(12, &closingKey, limit: 32)
         try fields.parts(13, &unread, limit: Int(Int32.max))

@@ -19,8 +19,6 @@ package struct HandedSocket: Equatable, Sendable {
     package var datagram: Int32?
     /// True if the service manager holds the socket, and owns its file.
     package var isManaged = false
-    /// False in the records of releases whose near nodes open a port that nobody has asked for.
-    package var isWanted = false
 
     package init(_ role: Role, descriptor: Int32, name: String, port: Int, isLocal: Bool) {
         (self.role, self.descriptor, self.name) = (role, descriptor, name)
@@ -43,6 +41,8 @@ extension HandedSocket: ProtobufMessage {
         try fields.bool(5, &isLocal)
         try fields.count(6, &datagram)
         try fields.bool(7, &isManaged)
+        // Without this, a near node of 0.5.0 would keep the connections of a port that it closes.
+        var isWanted = true
         try fields.bool(8, &isWanted)
     }
 }

@@ -102,16 +102,6 @@ package struct HandoverRecord: Equatable, Sendable {
         if memory == nil { items = .lost }
     }
 
-    /// Assigns the connections of a port that nobody had asked for to the Unix socket.
-    ///
-    /// An heir without a client port then keeps them, although it closes their port.
-    package mutating func keepConnectionsOfUnwantedPorts() {
-        let ports = sockets.filter { $0.role == .client && !$0.isWanted }.map(\.port)
-        for index in connections.indices where ports.contains(connections[index].port) {
-            connections[index].port = 0
-        }
-    }
-
     // MARK: Encoding
 
     /// The record as it is stored in its file.

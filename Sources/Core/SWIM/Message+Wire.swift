@@ -76,8 +76,6 @@ extension SWIMInstance.Body {
                 $0.fixed64(target.value, field: 2)
             }
         case .streamPing(let sequence, let target):
-            // Members of an older release decode field 12 as a push-pull request and reply with a
-            // push-pull.
             writer.message(field: 12) {
                 $0.varint(sequence, field: 1)
                 $0.fixed64(target.value, field: 2)

@@ -105,8 +105,7 @@ package final class ClusterStart: NodeStart {
         cluster.keyring.mayAdmitKeyless = sockets.mayBeKeyless
         if let predecessor {
             cluster.restart.succeed(predecessor)
-            let groups = handover?.groups ?? GroupBounds(unrecordedUntil: predecessor.settledEpoch)
-            cluster.outages.use { $0.groups = groups }
+            if let handover { cluster.outages.use { $0.groups = handover.groups } }
         }
         cluster.restart.bequeath(handover?.deletes ?? [])
         cluster.restart.events.withLock { $0 = handover?.events ?? [] }
@@ -120,7 +119,6 @@ package final class ClusterStart: NodeStart {
         settings.protocolVersion = PeerVersions.newest
         settings.release.number = ReleaseText.ownNumber
         settings.release.oldestVersion = PeerVersions.oldest
-        settings.release.backupRolesVersion = PeerVersions.lastingBackups
         settings.stop.drainMilliseconds = told.drainMilliseconds
         if told.keepsItems && told.dataDirectory != nil { settings.stop.lingerMilliseconds = 1_000 }
         var effects: [ControlPlaneInstance.Effect] = []
@@ -146,8 +144,7 @@ package final class ClusterStart: NodeStart {
         if let path = told.dataDirectory {
             try identity.resume(from: DataDirectory.check(path: path), in: path)
         }
-        let keyring = try ClusterKeyring(
-            file: told.keyFile, name: member.name, bootID: identity.bootID)
+        let keyring = try ClusterKeyring(file: told.keyFile)
         if told.linkProof != nil { _ = try PeerTLS(told.peerTLS, keyring, node: member.name) }
         try check(member, start(told), identity)
     }
@@ -160,7 +157,7 @@ package final class ClusterStart: NodeStart {
         client: Listener, sockets: PeerSockets
     ) throws(NodeError) {
         let name = try member(told, client, sockets).name
-        let keyring = try ClusterKeyring(file: told.keyFile, name: name, bootID: 1)
+        let keyring = try ClusterKeyring(file: told.keyFile)
         keyring.mayAdmitKeyless = sockets.mayBeKeyless
         let tls = try told.linkProof == nil ? nil : PeerTLS(told.peerTLS, keyring, node: name)
         let probe = PeerProbe(name: name, keyring: keyring, tls: tls)

@@ -20,7 +20,7 @@ package final class SaveLock: Sendable {
         static let magic: UInt64 = 0x0A4B_434C_4E4C_494B
 
         var magic = Record.magic
-        /// The date at which the holder took the lock, in nanoseconds since 1970.
+        /// The date at which the holder took the lock, in nanoseconds since 1970; 0.5.0 reads it.
         var date: Int64 = 0
         /// 1 if the process that holds the lock is shutting down, otherwise 0.
         var isStopping: UInt64 = 0
@@ -74,7 +74,6 @@ package final class SaveLock: Sendable {
             }
             let record = Record.read(descriptor)
             if isLocked {
-                if let record { discardIfOvertaken(savedPath, by: record, logger) }
                 return SaveLock(path, descriptor, followsCrash: record != nil, logger)
             }
             close(descriptor)
@@ -111,16 +110,6 @@ package final class SaveLock: Sendable {
             lstat(path, &named) == 0 && named.st_ino == opened.st_ino
             && named.st_dev == opened.st_dev
         return (descriptor, isCurrent)
-    }
-
-    /// Deletes the saved file if it is stale because a crashed process was already running when the
-    /// file was written.
-    ///
-    /// Only an older release, which does not use the lock, can have written such a file.
-    private static func discardIfOvertaken(_ savedPath: String, by holder: Record, _ log: Logger) {
-        guard let saved = SavedFile.lastUse(savedPath), saved > holder.date else { return }
-        log.warning("discarding \(savedPath): it was saved after another process had taken over")
-        SavedItems.discard(savedPath, log)
     }
 
     private init(_ path: String, _ descriptor: Int32, followsCrash: Bool, _ logger: Logger) {

@@ -33,8 +33,8 @@ package struct ServiceManager {
 
     /// Returns true if a signal begins a restart by the manager, which will start an heir.
     ///
-    /// The unit's signal must be one on which older releases stop in order. It is SIGINT, because
-    /// operators stop memcached with SIGUSR1. A signal from any other process means a stop.
+    /// The unit's signal is SIGINT, because operators stop memcached with SIGUSR1. A signal from
+    /// any other process means a stop.
     package func asksForRestart(by signal: Int32, from sender: Int32) -> Bool {
         signal == SIGINT && getenv("_KILN_SIGINT_RESTARTS") != nil
             && [1, getppid()].contains(sender)

@@ -174,8 +174,7 @@ extension ConsoleError: CustomStringConvertible {
     private static func refusal(_ reply: String) -> String {
         let prefix = ["CLIENT_ERROR kiln: ", "SERVER_ERROR kiln: "].first(where: reply.hasPrefix)
         let reason = reply.dropFirst(prefix?.count ?? 0)
-        // Kiln 0.2.0 knows `leave`, but not the `leave plan` of a dry run.
-        if reason.hasPrefix("unknown verb") || reason == "give it as `leave`" {
+        if reason.hasPrefix("unknown verb") {
             return "runs an older release, which does not have this command: upgrade it first"
         }
         if reason.hasPrefix("this node is alone") {

@@ -1,5 +1,5 @@
-// Decodes JSON with snake_case keys. A decoded property must be optional if earlier releases do not
-// send it.
+// Decodes JSON with snake_case keys. A decoded property must be optional if the previous release
+// does not send it.
 import ToolClient
 import FoundationEssentials
 

@@ -37,10 +37,8 @@ struct AbsentItems {
             let answer = try node.askKiln("discard-absent", for: Answer.self)
             return answer.complete && answer.epoch >= epoch ? nil : "its keys are moving back"
         } catch {
-            guard case .refused(_, let reply) = error else { throw error }
-            guard try mayExist(accordingTo: node) else { return nil }
-            return reply.hasPrefix("CLIENT_ERROR kiln: unknown verb")
-                ? "\(printable(node.name)) runs an older release" : error.description
+            guard case .refused = error else { throw error }
+            return try mayExist(accordingTo: node) ? error.description : nil
         }
     }
 

@@ -4,9 +4,10 @@ import MigrationRules
 
 /// The nodes that own Kiln's keys, and a count of the times that keys may have moved among them.
 struct KilnCluster {
-    /// The hash functions in the answer to `kiln ring`; older releases send neither.
+    /// The hash functions in the answer to `kiln ring`.
     private struct Functions: Decodable {
-        let function, crossing: String?
+        let function: String
+        let crossing: String?
     }
 
     /// The seconds between two requests for the member list, if the routing table has not changed.

@@ -109,11 +109,8 @@ extension Migration {
 
     /// Returns the prefixes of the keys that two nodes store.
     private func backedUpPrefixes() throws(MigrationError) -> [[UInt8]] {
-        // A release without backups has neither the statistic nor the verb.
-        guard kiln.servers.count > 1, case let node = kiln.servers[0],
-            try node.ask("stats cluster").values["cluster_backups_sent"] != nil
-        else { return [] }
-        return try node.askKiln("backup", for: BackedUpKeys.self).keyPrefixes
+        guard kiln.servers.count > 1 else { return [] }
+        return try kiln.servers[0].askKiln("backup", for: BackedUpKeys.self).keyPrefixes
     }
 
     /// Returns a ledger in which all keys of the pool wait to be copied.

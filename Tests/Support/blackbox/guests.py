@@ -29,6 +29,8 @@ from .servers import PR_SET_PDEATHSIG, kiln_binary
 from .waiting import wait_until
 from .wire import Connection, ServerClosed
 
+#: The peer protocol that the links of these tests speak: `PeerVersions.oldest`.
+VERSION = 23
 PASSWORD = "open sesame"
 #: Long enough for three bans in a row, which a busy machine can cause.
 PATIENCE_SECONDS = 90.0
@@ -323,7 +325,7 @@ class Link:
         self.session = self._epoch = 0
         #: The time until which programs could read this guest's copies.
         self.lease_end = 0.0
-        reply = connection.ask_line(f"kiln guest 20 {purpose} {self.secret} link{number}\r\n".encode())
+        reply = connection.ask_line(f"kiln guest {VERSION} {purpose} {self.secret} link{number}\r\n".encode())
         assert reply == b"OK", reply
         self.receive(WELCOME)
 

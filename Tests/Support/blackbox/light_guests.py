@@ -27,12 +27,10 @@ from pathlib import Path
 from typing import Any
 
 from . import guests
-from .guests import HEADER, Fixed, decode, encode
+from .guests import HEADER, VERSION, Fixed, decode, encode
 
 Address = tuple[str, int]
 
-#: `PeerVersions.latest`.
-VERSION = 22
 #: All times are in seconds. `PeerConnection`: the time for a greeting, and for that of an owner that may be busy.
 GREETING_TIME, PATIENT_GREETING_TIME = 2.0, (12.0, 18.0)
 #: `PeerConnection` and `GuestDialer`: the limits of the backoff after a failure, and after a refused login.

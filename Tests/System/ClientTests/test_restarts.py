@@ -121,18 +121,6 @@ def test_the_wait_for_a_node_that_never_stops_has_a_limit(tmp_path):
     assert second.returncode == 75 and "waiting for the previous process" in second.stderr
 
 
-def test_items_saved_without_the_lock_are_not_loaded_after_a_crash(tmp_path):
-    # Releases without the lock can still save after their successor has started.
-    with Node("--save-to", tmp_path / "late") as overtaken, Node("--save-to", tmp_path / "items") as successor:
-        overtaken.fill("key:", "old", range(100))
-        overtaken.end()
-        (tmp_path / "late").rename(tmp_path / "items")
-        successor.end(signal.SIGKILL)
-    with Node("--save-to", tmp_path / "items") as node:
-        node.await_log("it was saved after another process had taken over")
-        assert node.values("key:", range(100)) == {}
-
-
 def test_a_foreign_file_in_place_of_the_lock_is_left_alone(tmp_path):
     (tmp_path / "items.lock").write_text("something else")
     with Node("--save-to", tmp_path / "items") as node:

@@ -292,8 +292,10 @@ def test_the_loss_of_a_zone_loses_nothing(recommended):
 
 
 def test_waiting_outlasts_the_old_table_of_a_node_that_has_just_started():
-    old = {"epoch": 1, "prefixes": [], "protected_share": 0, "is_protected": False, "is_member": False, "owners": []}
-    new = {**old, "epoch": 9, "prefixes": ["a*"], "protected_share": 1, "is_protected": True, "is_member": True}
+    flags = ("is_protected", "is_copied", "is_member")
+    lists = {name: [] for name in ("prefixes", "owners", "counts", "reserves", "unprotected_sessions")}
+    old = {**lists, "epoch": 1, "protected_share": 0, **dict.fromkeys(flags, False)}
+    new = {**lists, "epoch": 9, "prefixes": ["a*"], "protected_share": 1, **dict.fromkeys(flags, True)}
 
     def answer(listener):
         with listener.accept()[0] as client, client.makefile("rb") as lines:
@@ -332,8 +334,7 @@ def test_the_command_shows_the_protection_and_refuses_mistakes(recommended):
         assert backup(alone).returncode == 1
 
 
-def test_a_restart_into_a_release_that_is_too_old_is_refused(tmp_path):
-    # The check of 0.2.0 does not return its settings.
+def test_a_restart_is_refused_if_the_check_returns_no_settings(tmp_path):
     previous = tmp_path / "previous"
     previous.write_text(f'#!/bin/sh\n{kiln_binary()} "$@" | grep -vx kiln-heir-settings\n')
     previous.chmod(0o755)
@@ -342,18 +343,5 @@ def test_a_restart_into_a_release_that_is_too_old_is_refused(tmp_path):
         assert backup(node, "session:*", "--wait").returncode == 0
         fill(node, SESSIONS)
         node.install(previous)
-        assert "is older than 0.4.0" in refusal(node)
-        assert missing(node, SESSIONS) == []
-
-
-def test_a_restart_from_a_release_that_is_too_old_is_refused(tmp_path):
-    # 0.2.0 passes no settings to the check of its heir.
-    heir = tmp_path / "heir"
-    heir.write_text(f'#!/bin/sh\nexec env -u _KILN_SETTINGS {kiln_binary()} "$@"\n')
-    heir.chmod(0o755)
-    with InstalledCluster([1, 1]) as cluster:
-        node = cluster.nodes[1]
-        fill(node, SESSIONS)
-        node.install(heir)
-        assert "upgrade the whole cluster to Kiln 0.4.0 first" in refusal(node)
+        assert "has not returned the settings" in refusal(node)
         assert missing(node, SESSIONS) == []

@@ -123,7 +123,7 @@ def test_peers_that_talk_garbage_or_an_older_protocol(five: Cluster) -> None:
             except ConnectionResetError:
                 pass
     assert "it supports version 1 of the peer protocol" in five.nodes[2].log()
-    assert "upgrade the whole cluster to Kiln 0.4.0 first" in five.nodes[2].log()
+    assert "upgrade the whole cluster to Kiln 0.5.0 first" in five.nodes[2].log()
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as stranger:
         for size in (0, 1, 13, 1400, 9000):
             stranger.sendto(os.urandom(size), ("127.0.0.1", five.nodes[2].peer_port))

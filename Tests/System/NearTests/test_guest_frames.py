@@ -215,8 +215,10 @@ def test_renewals_and_tables_are_rationed(cluster):
         assert answers <= 50 * seconds and 1 <= tables <= 2 * seconds
 
 
-@pytest.mark.parametrize("words", ["", "20 leases short web", "19 leases S web", "20 gossip S web", "20 leases S \x1b"])
+@pytest.mark.parametrize("words", ["", "23 leases short web", "22 leases S web", "23 gossip S web", "23 leases S \x1b"])
 def test_a_bad_greeting_leaves_an_ordinary_connection(cluster, words):
     with cluster.log_in("root") as connection:
-        assert b"ERROR" in connection.ask_line(f"kiln guest {words.replace('S', 's' * 32)}\r\n".encode())
+        reply = connection.ask_line(f"kiln guest {words.replace('S', 's' * 32)}\r\n".encode())
+        assert b"ERROR" in reply
+        assert reply.endswith(b"upgrade it to Kiln 0.5.0 first") == words.startswith("22")
         assert connection.ask_line(b"mn\r\n") == b"MN"

@@ -118,6 +118,6 @@ def test_range_placement_hides_the_table_from_an_account_with_a_prefix(tmp_path)
     accounts = {**ACCOUNTS, "seer": "read,write,near,stats prefix=shop:"}
     with SecureCluster(tmp_path, 1, accounts, "--placement", "range") as cluster:
         with cluster.log_in("shop") as connection:
-            assert b"the right stats" in connection.ask_line(b"kiln guest 20 requests %032d web\r\n" % 0)
+            assert b"the right stats" in connection.ask_line(b"kiln guest 23 requests %032d web\r\n" % 0)
         with cluster.guest("seer") as guest:
             guest.hold(guest, "shop:1", b"1")

@@ -310,15 +310,9 @@ def test_time_namespaces_are_compared_by_their_offsets(
         assert read_by_another(built / "libkilnnear.so.0", path, *in_time_namespace(offset))[0] == expected
 
 
-def test_an_older_node_in_the_initial_time_namespace_has_no_offset(region: Region, built: Path, path: Path) -> None:
-    region.write(40, 2 << 32 | 0xEFFFFFFA)
-    region.put(b"k", b"1")
-    with ToyNode(path, region):
-        assert read_by_another(built / "libkilnnear.so.0", path, *in_time_namespace(0)) == (ATTACHED, HIT)
-
-
 def test_the_offset_of_a_readers_future_children_is_not_its_own(region: Region, built: Path, path: Path) -> None:
     region.write(40, 2 << 32 | 0xEFFFFFFA)
+    region.write(88, 1)
     prelude = "ctypes.CDLL(None).unshare(0x80); open('/proc/self/timens_offsets', 'wb', 0).write(b'boottime 0 0')"
     with ToyNode(path, region):
         state, _ = read_by_another(built / "libkilnnear.so.0", path, *in_time_namespace(1000), prelude=prelude)

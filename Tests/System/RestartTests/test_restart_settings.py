@@ -84,26 +84,13 @@ def test_the_previous_release_hands_over_its_items_and_connections(tmp_path):
         assert client.get(b"kept") == b"value"
 
 
-def test_a_release_without_restarts_in_place_cannot_take_over(tmp_path):
+def test_a_program_without_restarts_in_place_cannot_take_over(tmp_path):
     script = tmp_path / "former"
     script.write_text("#!/bin/sh\necho 'kiln: there is no command restart.' >&2\nexit 64\n")
     script.chmod(0o755)
     with InstalledServer(tmp_path) as node:
         node.install(script)
-        assert "to run an older release, stop the node" in refusal(node)
-
-
-def test_a_node_without_restarts_in_place_gets_a_clear_message():
-    with socket.create_server(("127.0.0.1", 0)) as listener:
-        listener.settimeout(20)
-        words = [kiln_binary(), "restart", "--server", f"127.0.0.1:{listener.getsockname()[1]}"]
-        with subprocess.Popen(words, stderr=subprocess.PIPE, text=True) as command, listener.accept()[0] as client:
-            assert client.recv(100) == b"kiln members\r\n"
-            client.sendall(b"CLIENT_ERROR kiln: this node is alone\r\n")
-            for request in (b"kiln restart status\r\n", b"kiln restart\r\n"):
-                assert client.recv(100) == request
-                client.sendall(b"CLIENT_ERROR kiln: unknown verb; hotkeys [n=N], leave are known\r\n")
-            assert "it runs an older release" in command.communicate(timeout=20)[1]
+        assert "cannot take over a running node (it says: there is no command restart.)" in refusal(node)
 
 
 def test_items_survive_changes_of_the_memory_settings(tmp_path):

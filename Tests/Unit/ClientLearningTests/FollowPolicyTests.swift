@@ -25,8 +25,8 @@ import Testing
         #expect(cluster.report.quota == ClientModel.trickle)
     }
 
-    @Test(arguments: [FollowState.observing, .formerRelease])
-    func anObstacleIsReportedWithTheGainAndThenEndsTheWait(obstacle: FollowState) {
+    @Test func anObstacleIsReportedWithTheGainAndThenEndsTheWait() {
+        let obstacle = FollowState.observing
         var cluster = cluster()
         cluster.view.obstacle = obstacle
         cluster.run(seconds: 30)

@@ -18,7 +18,7 @@ import Testing
         return lease.grant
     }
 
-    @Test("a holder that drops prefixes keeps its session, and an older one loses it")
+    @Test("a holder that drops prefixes keeps its session, and any other loses it")
     mutating func keepsTheSession() {
         let new = renew(ann, at: 0).session
         let old = renew(bob, at: 0, dropsPrefixes: false).session

@@ -15,8 +15,8 @@ import Testing
         {"schema_version":1,"events":[\
         {"time_unix_s":1797908709,"kind":"member","text":"n1 is dead"},\
         {"time_unix_s":1797908710,"kind":"leader","text":"n0 leads"},\
-        {"time_unix_s":1797908711,"text":"of an earlier release"},\
-        {"time_unix_s":1797908712,"text":"promote","hot_key":{}}]}
+        {"time_unix_s":1797908711,"kind":"move","text":"n2 gets keys"},\
+        {"time_unix_s":1797908712,"kind":"hot-key","text":"promote","hot_key":{}}]}
         """
 
     @Test func eventsHaveDates() throws {
@@ -30,11 +30,10 @@ import Testing
             let report = try Self.report(.events(filter), Self.events)
             return try EventsAnswer(json: Array(report.json.description.utf8)).events.map(\.text)
         }
-        let old = "of an earlier release"
-        #expect(try texts(EventFilter(kinds: ["member"])) == ["n1 is dead", old])
+        #expect(try texts(EventFilter(kinds: ["member"])) == ["n1 is dead"])
         let two = EventFilter(kinds: ["hot-key", "leader"])
-        #expect(try texts(two) == ["n0 leads", old, "promote"])
-        #expect(try texts(EventFilter(since: 1_797_908_711)) == [old, "promote"])
+        #expect(try texts(two) == ["n0 leads", "promote"])
+        #expect(try texts(EventFilter(since: 1_797_908_711)) == ["n2 gets keys", "promote"])
         #expect(try texts(EventFilter(until: 1_797_908_709)) == ["n1 is dead"])
         #expect(try texts(EventFilter(kinds: ["lock"], since: 5, until: 4)).isEmpty)
     }
@@ -49,7 +48,7 @@ import Testing
 
     @Test(arguments: [
         ("", "1  yes    -\n"),
-        (#","version":"0.2.0""#, "1  yes    0.2.0\n"),
+        (#","version":"1.2.3""#, "1  yes    1.2.3\n"),
         (#","weight_in_force":1,"set_weight":null,"draining":false,"trial_s":0"#, "1  yes    -\n"),
         (
             #","weight_in_force":0,"set_weight":null,"draining":true,"trial_s":0"#,
@@ -76,8 +75,8 @@ import Testing
         #expect(!table.contains("majority"))
     }
 
-    @Test func aPipedTableOfMembersHasTheColumnsOfEarlierReleases() throws {
-        let answer = Self.members(#","version":"0.2.0","draining":false,"awaits_clients":true"#)
+    @Test func aPipedTableOfMembersHasNoColumnForTheVersion() throws {
+        let answer = Self.members(#","version":"1.2.3","draining":false,"awaits_clients":true"#)
         let lines = try Self.report(.members, answer).table(styled: false).split(separator: "\n")
         #expect(
             lines.suffix(2) == [
@@ -92,7 +91,7 @@ import Testing
         let answer = """
             {"schema_version":1,"mode":"on","reason":"r","placement":"\(rule)",\
             "rules":[{"rule":"\(rule)","libraries":["pymemcache"]}],"lists_other_servers":false,\
-            "sampled_keys":9,"warnings":[],"members":[]}
+            "sampled_keys":9,"routing":"unknown","warnings":[],"members":[]}
             """
         let lines = try Self.report(.clients, answer).table(styled: false).split(separator: "\n")
         #expect(lines[1] == "keys placed by   murmur3-rendezvous (3 servers)")

@@ -6,7 +6,6 @@ import Testing
 struct ConsoleErrorTests {
     @Test(arguments: [
         ("unknown verb; hotkeys [n=N], why KEY are known", "runs an older release"),
-        ("give it as `leave`", "runs an older release"),
         ("this node is alone: start it with --join", "is a standalone node"),
         ("that member is alive: let it leave", "refused: that member is alive; to remove it, run"),
         ("hot keys are off (--hot-keys)", "refused: hot keys are off (--hot-keys)"),

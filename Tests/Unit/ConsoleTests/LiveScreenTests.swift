@@ -18,7 +18,8 @@ func liveAnswer(_ keys: [(name: String, operations: Double)], events: [String] =
     let text = """
         {"schema_version":1,"window_ms":1000,"time_unix_s":45296,"nodes":[{"name":"n1",\
         "state":"alive","ops_per_s":1000,"hit_ratio":0.5,"connections":7,"bytes":1048576,\
-        "limit_bytes":67108864,"loops":[{"busy":0.25},{"busy":0.5}]}],\
+        "limit_bytes":67108864,"loops":[{"busy":0.25},{"busy":0.5}],\
+        "soft_answers":0,"owed_deletes":0}],"down":[],\
         "hot_keys":[\(list.joined(separator: ","))],"events":[\(happened.joined(separator: ","))]}
         """
     return try LiveSnapshot(json: Array(text.utf8))
@@ -40,7 +41,8 @@ struct LiveScreenTests {
         (node.softAnswers, node.owedDeletes) = (12, 3)
         var state = LiveState(server: "127.0.0.1:11211")
         state.update(
-            LiveSnapshot(windowMs: 1, timeUnixS: 0, nodes: [node], hotKeys: [], events: []))
+            LiveSnapshot(
+                windowMs: 1, timeUnixS: 0, nodes: [node], hotKeys: [], events: [], down: []))
         let drawn = LiveScreen(columns: 80, lines: 24, styled: false).draw(state)
         #expect(drawn[1].hasSuffix(".] 50.0 % busy  1000/s  12 soft  3 owed  hits 50.0 %"))
     }
@@ -58,7 +60,8 @@ struct LiveScreenTests {
         first.oneHopRatio = 0.984
         let second = LiveSnapshot.Node(
             name: "cache2", state: "alive", opsPerS: 25_000, hitRatio: 1, connections: 1_200,
-            bytes: 283 << 10, limitBytes: 1 << 30, loops: [.init(busy: 0.05)], oneHopRatio: 1)
+            bytes: 283 << 10, limitBytes: 1 << 30, loops: [.init(busy: 0.05)], softAnswers: 0,
+            owedDeletes: 0, oneHopRatio: 1)
         #expect(
             NodeLines.lines([first, second], columns: 72) == [
                 "n1     [#######......] 50.0 % busy   1000/s   hits 50.0 %   one hop 98 %",
@@ -90,7 +93,8 @@ struct LiveScreenTests {
         node.oneHopRatio = 0.984
         var state = LiveState(server: "127.0.0.1:11211")
         state.update(
-            LiveSnapshot(windowMs: 1, timeUnixS: 0, nodes: [node], hotKeys: [], events: []))
+            LiveSnapshot(
+                windowMs: 1, timeUnixS: 0, nodes: [node], hotKeys: [], events: [], down: []))
         let drawn = LiveScreen(columns: 80, lines: 24, styled: false).draw(state)
         #expect(drawn[1].hasSuffix(" %  one hop 98 %"))
     }

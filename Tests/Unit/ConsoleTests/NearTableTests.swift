@@ -16,7 +16,8 @@ struct NearTableTests {
         var state = LiveState(server: "127.0.0.1:11211")
         state.update(
             LiveSnapshot(
-                windowMs: 1, timeUnixS: 0, nodes: [owner] + machines, hotKeys: [], events: []))
+                windowMs: 1, timeUnixS: 0, nodes: [owner] + machines, hotKeys: [], events: [],
+                down: []))
         return LiveScreen(columns: 80, lines: lines, styled: false).draw(state)
     }
 

@@ -122,16 +122,6 @@ import Testing
         #expect(obstacle(at: "c") == .noLeader)
     }
 
-    @Test mutating func anOlderReleaseEndsTheList() throws {
-        cluster.settings.protocolVersion = Witnesses.protocolVersion - 1
-        try cluster.start("d", .join(["a:21211"]))
-        cluster.run(milliseconds: 2_000)
-        #expect(cluster.members("a").count == 4 && witnesses(at: "a").nodes.isEmpty)
-        #expect(obstacle(at: "a") == .olderRelease)
-        cluster.step(.request(.failOver(fast: true), ticket: 1), on: "b")
-        #expect(cluster["b"].answers[1] == .refused(.olderRelease))
-    }
-
     @Test func aWitnessDoesNotCountItsOwnStall() throws {
         let table = try #require(cluster["a"].installed)
         let (owner, start) = (table.members[1], Instant(nanoseconds: 0))

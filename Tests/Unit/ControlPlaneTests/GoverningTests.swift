@@ -183,18 +183,6 @@ import Testing
         #expect(cluster["a"].events.contains(.releaseRefused(name: "old")))
     }
 
-    @Test func aFeatureNeedsEveryMember() throws {
-        var cluster = try formed()
-        cluster.settings.protocolVersion = 2
-        let seeds = Self.names.map { SWIMInstance.Address("\($0):21211") }
-        for name in Self.names {
-            #expect(cluster["a"].instance.supports(1) && !cluster["a"].instance.supports(2))
-            try cluster.start(name, .join(seeds), bootID: 2)
-            cluster.run(milliseconds: 6_000)
-        }
-        #expect(cluster["a"].instance.supports(2))
-    }
-
     @Test("one node with a disk goes on alone as a voter: a second one would be one more to lose")
     func doesNotVoteInPairs() throws {
         var cluster = try formed(["a", "b"])

@@ -26,14 +26,12 @@ import Testing
         (record.accountKey, record.cluster, record.closedWriters) = ([1, 2], [3], true)
         record.sockets = [HandedSocket(.peer, descriptor: 4, name: "::1", port: 9, isLocal: true)]
         (record.sockets[0].datagram, record.sockets[0].isManaged) = (5, true)
-        record.sockets[0].isWanted = true
         var connection = HandedConnection(descriptor: 10)
         (connection.port, connection.spoken, connection.phase) = (11_211, .binary, .challenged)
         connection.login = .init(name: [97], secret: [1])
         connection.retrieval = .init(returnsCAS: true, touches: true, exptime: -1)
         (connection.failedLogins, connection.bytesToSwallow) = (1, 7)
         connection.keepInput(.nothing, buffered: [103])
-        connection.keepOutput([69], values: [], sent: 0)
         (connection.awaitsResult, connection.closingKey) = (true, [4])
         record.files = [HandedFile(path: "/run/kiln.pid", device: 1, inode: 2)]
         connection.unread = [.init(offset: 1, count: 2)]
@@ -55,17 +53,6 @@ import Testing
         let bytes = try schema.pass(Self.full.protobuf, as: "Record")
         #expect(try HandoverRecord(protobuf: bytes) == Self.full)
         #expect(schema.unmet.isEmpty, "never compared")
-    }
-
-    @Test(arguments: [(false, 0), (true, 11_211)])
-    func onlyAnUnwantedPortsConnectionsMoveToTheSocket(isWanted: Bool, port: Int) {
-        var record = Self.full
-        record.sockets = [
-            HandedSocket(.client, descriptor: 4, name: "", port: 11_211, isLocal: true)
-        ]
-        record.sockets[0].isWanted = isWanted
-        record.keepConnectionsOfUnwantedPorts()
-        #expect(record.connections[0].port == port)
     }
 
     @Test("a record can be claimed once, and only if it can be erased")
@@ -124,11 +111,16 @@ import Testing
 
     @Test("the output has the large values in place, and no byte that was sent", arguments: 0...7)
     func keepsUnsentOutput(sent: Int) {
-        var connection = HandedConnection(descriptor: 3)
-        [UInt8](arrayLiteral: 8, 9).withUnsafeBytes {
-            connection.keepOutput([1, 2, 3], values: [(1, $0), (3, $0)], sent: sent)
+        let (replies, value): ([UInt8], [UInt8]) = ([1, 2, 3], [8, 9])
+        let unsent: [UInt8] = replies.withUnsafeBytes { replies in
+            value.withUnsafeBytes { value in
+                HandedConnection.unsentPieces(
+                    replies, values: [(1, value), (3, value)], sent: sent
+                )
+                .flatMap { $0.bytes.dropFirst($0.sent) }
+            }
         }
-        #expect(connection.output == Array([1, 8, 9, 2, 3, 8, 9].dropFirst(sent)))
+        #expect(unsent == Array([1, 8, 9, 2, 3, 8, 9].dropFirst(sent)))
     }
 
     @Test(

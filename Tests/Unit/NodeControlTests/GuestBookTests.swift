@@ -13,9 +13,9 @@ import Testing
         GuestMachine(name: "web\(number)", address: "10.0.0.1")
     }
 
-    private func connect(_ id: UInt64, on number: UInt64, announcesStop: Bool = true) {
+    private func connect(_ id: UInt64, on number: UInt64) {
         book.addLink(
-            of: .init(NodeID(id), machine(number), account: nil, announcesStop: announcesStop))
+            of: .init(NodeID(id), machine(number), account: nil))
     }
 
     private func kinds(after time: Interval = .zero) -> [GuestNote.Kind] {
@@ -34,13 +34,13 @@ import Testing
         #expect(kinds(after: GuestBook.vanishedTime).isEmpty)
     }
 
-    @Test func aGuestThatStopsOrCannotSaySoIsNotMissed() {
+    @Test func aGuestThatStopsIsNotMissed() {
         var (load, health) = (CoherenceMessage.Load(), NodeHealth())
         health.isStopping = true
         load.health = health
-        for number: UInt64 in 1...3 { connect(number, on: number, announcesStop: number < 3) }
+        for number: UInt64 in 1...2 { connect(number, on: number) }
         book.record(load, of: NodeID(1))
-        for number: UInt64 in 1...3 { book.removeLink(of: NodeID(number), at: start) }
+        for number: UInt64 in 1...2 { book.removeLink(of: NodeID(number), at: start) }
         book.record(load, of: NodeID(2))
         #expect(kinds().isEmpty)
     }

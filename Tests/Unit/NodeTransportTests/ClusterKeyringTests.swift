@@ -9,14 +9,12 @@ struct ClusterKeyringTests {
     )
 
     /// A ring whose file holds these lines.
-    private func ring(
-        _ name: String, _ lines: String..., usesOldFormat: Bool = false
-    ) throws -> ClusterKeyring {
-        // Tests run at the same time, and some give their nodes the same name.
+    private func ring(_ lines: String...) throws -> ClusterKeyring {
+        // Tests run at the same time.
         let path = "/tmp/kiln-keyring-\(getpid())-\(UInt64.random(in: 0...UInt64.max))"
         defer { unlink(path) }
         try #require(write(lines.joined(separator: "\n"), to: path))
-        return try ClusterKeyring(file: path, name: name, bootID: 1, usesOldFormat: usesOldFormat)
+        return try ClusterKeyring(file: path)
     }
 
     private func write(_ text: String, to path: String) -> Bool {
@@ -29,108 +27,69 @@ struct ClusterKeyringTests {
     func aNodeWithoutAKeyIsHeardOnlyDuringATransition(
         mayAdmit: Bool, mode: PeerTLSSettings.Mode
     ) throws {
-        let keyed = try ring("keyed", Self.old)
+        let keyed = try ring(Self.old)
         keyed.mayAdmitKeyless = mayAdmit
-        let keyless = try ClusterKeyring(file: nil, name: "keyless", bootID: 1)
+        let keyless = try ClusterKeyring(file: nil)
         keyed.adopt(mode)
         let isAdmitted = mayAdmit && mode == .open
-        let heard = keyed.open(keyless.seal([1], .datagram, to: "x")[...], .datagram)
+        let heard = keyed.open(keyless.seal([1], .datagram)[...], .datagram)
         #expect(heard == (isAdmitted ? [1] : nil))
         let copy = keyed.plainCopy(of: [2], to: "y")
         #expect(copy.flatMap { keyless.open($0[...], .datagram) } == (isAdmitted ? [2] : nil))
         #expect(copy.flatMap { keyed.open($0[...], .datagram) } == nil)
-        let other = try ring("other", Self.old)
-        #expect(keyed.open(other.seal([3], .datagram, to: "x")[...], .datagram, from: "y") == [3])
+        let other = try ring(Self.old)
+        #expect(keyed.open(other.seal([3], .datagram)[...], .datagram, from: "y") == [3])
         #expect(keyed.plainCopy(of: [4], to: "y") == nil)
+        keyed.forgetKey(at: "y")
+        #expect((keyed.plainCopy(of: [5], to: "y") != nil) == isAdmitted)
     }
 
     @Test func eachStepOfAChangeUnderstandsItsNeighbours() throws {
         let steps = [
-            try ring("a", Self.old), try ring("b", Self.old, Self.new),
-            try ring("c", "# a comment", Self.new, "", Self.old), try ring("d", Self.new),
+            try ring(Self.old), try ring(Self.old, Self.new),
+            try ring("# a comment", Self.new, "", Self.old), try ring(Self.new),
         ]
         for (left, right) in zip(steps, steps.dropFirst()) {
-            #expect(right.open(left.seal([1, 2], .stream, to: "x")[...], .stream) == [1, 2])
-            #expect(left.open(right.seal([3], .stream, to: "x")[...], .stream) == [3])
+            #expect(right.open(left.seal([1, 2], .stream)[...], .stream) == [1, 2])
+            #expect(left.open(right.seal([3], .stream)[...], .stream) == [3])
         }
-        #expect(steps[3].open(steps[0].seal([1], .stream, to: "x")[...], .stream) == nil)
+        #expect(steps[3].open(steps[0].seal([1], .stream)[...], .stream) == nil)
+    }
+
+    /// Returns a datagram that is sealed with the cluster key itself, as 0.5.0 sends it.
+    private func sealedDirectly(_ text: [UInt8], number: UInt8) throws -> [UInt8] {
+        let key = try #require(ClusterKey(Array(repeating: 7, count: ClusterKey.byteCount)))
+        let (sender, rest) = ([UInt8](repeating: 9, count: 16), [UInt8](repeating: 0, count: 7))
+        return key.seal(sender + [number] + rest + [1] + text)
     }
 
     @Test(arguments: [false, true])
-    func aMessageIsOpenedOnce(withProcessKeys isNewer: Bool) throws {
-        let (sender, receiver) = (try ring("e", Self.old), try ring("f", Self.old))
-        if isNewer {
-            let greeting = receiver.seal([], .datagram, to: "sender")
-            #expect(sender.open(greeting[...], .datagram, from: "receiver") == [])
+    func aMessageIsOpenedOnce(withProcessKeys: Bool) throws {
+        let (sender, receiver) = (try ring(Self.old), try ring(Self.old))
+        let messages = try (UInt8(1)...200).map {
+            try withProcessKeys ? sender.seal([$0], .datagram) : sealedDirectly([$0], number: $0)
         }
-        let messages = (0..<200).map { sender.seal([UInt8($0)], .datagram, to: "receiver") }
-        #expect(messages.allSatisfy { ($0[0] == SaltedMessage.mark) == isNewer })
-        for message in messages.reversed() {
+        for (index, message) in messages.enumerated().reversed() {
             #expect(receiver.open(message[...], .stream) == nil, "it went another way")
-            #expect(receiver.open(message[...], .datagram) != nil, "they may overtake each other")
+            let text = receiver.open(message[...], .datagram)
+            #expect(text == [UInt8(index + 1)], "they may overtake each other")
         }
         for message in messages { #expect(receiver.open(message[...], .datagram) == nil) }
     }
 
-    @Test func aFormerReleaseIsUnderstoodWhereANewerOneWas() throws {
-        let (node, newer) = (try ring("k", Self.old), try ring("l", Self.old))
-        let former = try ring("m", Self.old, usesOldFormat: true)
-        let greeting = newer.seal([], .datagram, to: "node")
-        #expect(node.open(greeting[...], .datagram, from: "place") == [])
-        let sealed = node.seal([1], .stream, to: "place")
-        #expect(former.open(sealed[...], .stream) == nil)
-        // It has refused the message, and the link is down.
-        node.resetForm(at: "place")
-        let again = node.seal([1], .stream, to: "place")
-        #expect(former.open(again[...], .stream) == [1])
-    }
-
-    @Test("two nodes use per-process keys as soon as both have heard the other")
-    func processKeysAreAgreedOn() throws {
-        let (one, other) = (try ring("g", Self.old), try ring("h", Self.new, Self.old))
-        func isNewer(_ message: [UInt8]) -> Bool { message[0] == SaltedMessage.mark }
-        let first = one.seal([1], .datagram, to: "other")
-        #expect(!isNewer(first))
-        #expect(other.open(first[...], .datagram, from: "one") == [1])
-        // This node lacks the peer's first key, so it cannot read either format.
-        let unread = other.seal([2], .datagram, to: "one")
-        #expect(isNewer(unread) && one.open(unread[...], .datagram, from: "other") == nil)
-        let third = try ring("i", Self.old)
-        #expect(third.open(first[...], .datagram, from: "one") == [1])
-        let answer = third.seal([3], .datagram, to: "one")
-        #expect(isNewer(answer))
-        #expect(answer.count == 1 + ClusterKeyring.overheadBytes, "there is room for no more")
-        #expect(one.open(answer[...], .datagram, from: "third") == [3])
-        #expect(isNewer(one.seal([4], .stream, to: "third")))
-        #expect(!isNewer(one.seal([4], .stream, to: "stranger")))
-        for position in answer.indices {
-            var changed = answer
+    @Test func theFirstMessageHasAProcessKeyAndCannotBeChanged() throws {
+        let (one, other) = (try ring(Self.old), try ring(Self.new, Self.old))
+        let first = one.seal([1], .datagram)
+        #expect(first[0] == SaltedMessage.mark)
+        #expect(first.count == 1 + ClusterKeyring.overheadBytes, "there is room for no more")
+        for position in first.indices {
+            var changed = first
             changed[position] ^= 1
             #expect(other.open(changed[...], .datagram) == nil, "byte \(position)")
         }
-    }
-
-    @Test("a node of the former release is spoken to in its form, also after a step back")
-    func formerNodesAreUnderstood() throws {
-        let (newer, former) = (
-            try ring("j", Self.old), try ring("k", Self.old, usesOldFormat: true)
-        )
-        for number in UInt8(1)...3 {
-            let question = newer.seal([number], .datagram, to: "k")
-            #expect(former.open(question[...], .datagram, from: "j") == [number])
-            let answer = former.seal([number], .datagram, to: "j")
-            #expect(newer.open(answer[...], .datagram, from: "k") == [number])
-        }
-        let successor = try ring("k", Self.old)
-        let greeting = successor.seal([], .datagram, to: "j")
-        #expect(newer.open(greeting[...], .datagram, from: "k") == [])
-        let question = newer.seal([4], .datagram, to: "k")
-        #expect(former.open(question[...], .datagram, from: "j") == nil)
-        // The peer has been downgraded to the previous release, and sends first.
-        let back = former.seal([], .datagram, to: "j")
-        #expect(newer.open(back[...], .datagram, from: "k") == [])
-        let again = newer.seal([5], .datagram, to: "k")
-        #expect(former.open(again[...], .datagram, from: "j") == [5])
+        #expect(other.open(first[...], .datagram) == [1])
+        // This node lacks the peer's first key.
+        #expect(one.open(other.seal([2], .datagram)[...], .datagram) == nil)
     }
 
     @Test func aSaltHasALimit() {

@@ -124,9 +124,9 @@ import Testing
         #expect(ask("mg KEY v\r\n") == "VA 1\r\n7\r\n")
     }
 
-    @Test func anHeirExtendsOnlyTheBoundWhoseRequestsItKnows() throws {
-        var groups = GroupBounds(unrecordedUntil: 4)
-        #expect([3, 4, 5].map { groups.noteRequest(0, own: $0, newest: 6) } == [3, 4, 6])
+    @Test func anHeirKeepsTheBoundsOfTheGroups() throws {
+        var groups = GroupBounds()
+        #expect([5, 4].map { groups.noteRequest(0, own: $0, newest: 6) } == [6, 4])
         var heir = try GroupBounds(protobuf: groups.protobuf)
         #expect([0, 1].map { heir.noteRequest($0, own: 5, newest: 9) } == [6, 9])
     }

@@ -54,7 +54,7 @@ struct HandOffBudgetTests {
         var output = ByteWriter(capacity: 256)
         target.append(answer, as: .handOff, epoch: 1, served: 500, to: &output)
         let payload = Array(output.unsafeBytes[PeerFrame.headerBytes...])
-        // The previous release's answer lacks the last byte, and counts as busy too.
+        // An answer without its last byte counts as busy too.
         for bytes in [payload, payload.dropLast()] {
             source.hear(answer, in: bytes.span.bytes)
             let waited = pause(of: &source, at: &now, served: 1_000)

@@ -26,7 +26,7 @@ enum {
     NEAR_AT_BUCKETS = 64,         // 8: buckets per part, a power of two
     NEAR_AT_LOG = 72,             // 8: the offset of the log in each part
     NEAR_AT_LOG_BYTES = 80,       // 8: the size of each part's log
-    NEAR_AT_HAS_OFFSET = 88,      // 8: 1 if the next field is set; older nodes leave both 0
+    NEAR_AT_HAS_OFFSET = 88,      // 8: 1 if the next field is set, or else both are 0
     NEAR_AT_CLOCK_OFFSET = 96,    // 8: the offset of the clock in the node's time namespace, in signed nanoseconds
     NEAR_AT_STATE = 128,          // 8: `NEAR_OPEN` or `NEAR_CLOSED`
     NEAR_AT_BEAT = 192,           // 8: the node's clock, updated ten times a second; for tools

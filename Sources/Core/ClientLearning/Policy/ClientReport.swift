@@ -26,10 +26,8 @@ public enum FollowState: UInt8, CaseIterable, Sendable {
     case unlisted
     /// The follow mode is `observe`.
     case observing
-    /// A member runs a release that cannot follow the clients' rule; only 0.3.0 reports this.
-    case formerRelease
     /// The last crossing was too recent.
-    case recentCrossing
+    case recentCrossing = 13
     /// The proposal is better, but has not been so for long enough.
     case confirming
     /// The leader is asking the cluster to adopt the proposal.

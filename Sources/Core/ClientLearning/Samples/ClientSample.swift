@@ -13,7 +13,7 @@ public struct ClientSample: Equatable, Sendable {
 
     /// The sampled keys.
     public var keys: [[UInt8]]
-    /// For each key, a tag of its connection; empty from a node of the previous release.
+    /// For each key, a tag of its connection.
     public var connections: [UInt8]
     /// The number of keys per second that the node's clients ask for.
     public var keyRate: Int

@@ -66,11 +66,6 @@ extension ControlPlaneInstance {
     /// Returns true if the table is to get backup roles, once its hand-offs have ended.
     func lacksBackupRoles(_ topology: Topology) -> Bool {
         !topology.ring.backups.isEmpty && !topology.hasBackupRoles
-            && supports(settings.release.backupRolesVersion)
-            // An older node that is down must be able to come back.
-            && !swim.members.contains {
-                (1..<settings.release.backupRolesVersion).contains($0.metadata.protocolVersion)
-            }
     }
 
     /// Returns the command that gives a table its backup roles, or moves them off leaving members.

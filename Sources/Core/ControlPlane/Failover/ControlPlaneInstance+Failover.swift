@@ -9,8 +9,6 @@ import SWIM
 public enum FailoverObstacle: Equatable, Sendable {
     /// The cluster's setting is `patient`.
     case setting
-    /// A node runs a release without the fast failover.
-    case olderRelease
     /// This node knows no leader.
     case noLeader
     /// Rebalancing is paused, so a removed member would not get its keys back.
@@ -135,7 +133,7 @@ extension ControlPlaneInstance {
     /// Returns a command to remove a member that a majority of the witnesses accuses.
     func earlyRemoval(_ topology: Topology, at now: Instant) -> Command? {
         guard let leaderState, case let accused = failover.accused(in: topology, at: now),
-            !accused.isEmpty, appliedIndex >= leaderState.inheritedIndex, !hasOlderRelease,
+            !accused.isEmpty, appliedIndex >= leaderState.inheritedIndex,
             !isMajorityStopping, !state.operatorOverrides.isPaused,
             // The accusations prove only that a member obeys the list which this table has.
             !unappliedCommands.contains(where: \.mayChangeWitnesses)
@@ -183,8 +181,7 @@ extension ControlPlaneInstance {
             knownVoters.contains(member)
                 && (listed.contains(member) || isServing(member, topology, at: now))
         }.sorted()
-        let isPossible =
-            topology.ring.failsOverFast && voters.count >= Witnesses.fewest && !hasOlderRelease
+        let isPossible = topology.ring.failsOverFast && voters.count >= Witnesses.fewest
         let wanted = isPossible ? voters : []
         return wanted == listed ? nil : .listWitnesses(wanted)
     }
@@ -195,19 +192,11 @@ extension ControlPlaneInstance {
             && entry.lastGranted > leaderState.beganAt && now < entry.end
     }
 
-    /// True if a member, or a node that may become one, would not know the witnesses.
-    var hasOlderRelease: Bool {
-        let version = Witnesses.protocolVersion
-        return state.topology?.members.contains { $0.protocolVersion < version } != false
-            || swim.members.contains { $0.status.isLive && $0.metadata.protocolVersion < version }
-    }
-
     // MARK: Operators
 
     /// Returns the reason why a lost member would not be replaced early; nil if there is none.
     public func failoverObstacle(at now: Instant) -> FailoverObstacle? {
         guard let topology = state.topology, topology.ring.failsOverFast else { return .setting }
-        guard !hasOlderRelease else { return .olderRelease }
         guard !topology.witnesses.nodes.isEmpty else { return .tooFewVoters }
         guard raft.leader != nil else { return .noLeader }
         guard !state.operatorOverrides.isPaused else { return .pausedRebalancing }

@@ -17,9 +17,6 @@ extension ControlPlaneInstance {
 
     /// Returns a command to update the members' IP addresses, if the gossiped addresses differ from
     /// those in the routing table.
-    ///
-    /// The addresses are committed again after each membership change, because a node that has just
-    /// been upgraded from an older release has not stored them.
     func newAddresses(_ topology: Topology) -> Command? {
         guard
             !topology.reportedAddresses.isEmpty || swim.myself.tellsAddress
@@ -30,7 +27,7 @@ extension ControlPlaneInstance {
         let addresses = topology.members.map { member in
             let known = member.id == id ? swim.myself : swim.member(member.id)
             var address = known?.bootID == member.bootID ? known?.metadata.clientIP ?? "" : ""
-            // The metadata may have been relayed by an older release, which drops the address.
+            // Gossip may not have brought the address yet, for example to a restarted leader.
             if address.isEmpty, let told = former[member.id], told.bootID == member.bootID {
                 address = told.address
             }

@@ -17,7 +17,7 @@ public struct BackupReport: Equatable, Sendable {
     public var id: UInt64
     /// The state being reported.
     public var status: Status
-    /// The node that confirms nothing; 0.3.0 names none.
+    /// The node that confirms nothing; nil in old log entries, which mean the backup node.
     public var node: NodeID?
     /// The result of a count, for each prefix.
     public var counts: [BackupCount]

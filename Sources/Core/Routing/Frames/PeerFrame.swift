@@ -67,7 +67,7 @@ public struct PeerFrame: Equatable, Sendable {
     public var payloadCount: Int
     /// The size of the note with which the payload of a request or reply begins, or 0.
     ///
-    /// It takes the place of ``version`` on the wire, and needs ``PeerVersions/holderDirectory``.
+    /// It takes the place of ``version`` on the wire.
     public var noteCount = 0
     /// The request number; the top byte of a read's is its ``ReplyAllowance``.
     public var identifier: UInt64

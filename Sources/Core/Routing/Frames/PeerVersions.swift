@@ -1,6 +1,5 @@
 // Two nodes use the newest protocol version that both support. This allows a rolling upgrade,
 // during which the old and new releases serve together.
-internal import Placement
 
 /// The versions of the peer protocol.
 ///
@@ -10,22 +9,12 @@ internal import Placement
 public enum PeerVersions {
     /// The oldest version that this release supports.
     ///
-    /// A release that adds a version raises it to the newest one of the previous release.
-    public static let oldest: UInt16 = 20
-    /// The release that introduced ``oldest``, and that still serves with the ones before it.
-    public static let oldestRelease = "0.4.0"
-    /// The version with backup roles in the table, counts of backups, and receipts of writes.
-    public static let lastingBackups: UInt16 = 19
-    /// The version with links from guests, and their messages.
-    public static let guests: UInt16 = 20
-    /// The version in which an owner passes a guest's link on, and a guest reports that it stops.
-    public static let tunnels: UInt16 = 21
-    /// The version in which a near node can drop the copies of a prefix; its renewals say so.
-    public static let prefixRecalls: UInt16 = 22
-    /// The version with the witnesses of the fast failover.
-    public static let witnesses = Witnesses.protocolVersion
+    /// It is the newest one of the previous release.
+    public static let oldest: UInt16 = 23
+    /// The previous release, which still serves with the one before it.
+    public static let oldestRelease = "0.5.0"
     /// The newest version that this release supports; each new message gets a named number here.
-    public static let latest = witnesses
+    public static let latest = oldest
 
     /// Negotiates the version to use with the sender of `hello`.
     ///
@@ -40,7 +29,6 @@ public enum PeerVersions {
 
     /// Returns the newest version offered in a `hello`, or the version chosen in the reply to one.
     public static func newestVersion(in greeting: PeerFrame) -> UInt16 {
-        // A node that supports only one version leaves `identifier` at 0.
         max(greeting.version, UInt16(clamping: greeting.identifier))
     }
 

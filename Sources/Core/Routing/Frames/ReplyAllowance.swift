@@ -3,8 +3,6 @@
 // reply is larger, and the sender asks again as its client makes room (`PostponedReads`).
 
 /// The size limit of a read's reply, as a power of two in the top byte of the request's identifier.
-///
-/// An owner of release 0.4.0 only echoes the identifier, and sends the reply whatever its size.
 enum ReplyAllowance {
     /// The bytes that a connection's pending keys share.
     ///

@@ -107,16 +107,10 @@ extension Forwarder {
 
     /// Returns the working direct links to the owners that could pass on a link to `owner`.
     private func tunnelEntrances(to owner: NodeID) -> [UnsafeMutablePointer<Link>] {
-        guard supportsTunnels(owner) else { return [] }
-        return requestLinks.filter {
+        requestLinks.filter {
             $0.pointee.takesRequests && !$0.pointee.detour.isTunnel
-                && $0.pointee.member.id != owner && supportsTunnels($0.pointee.member.id)
+                && $0.pointee.member.id != owner
         }
-    }
-
-    private func supportsTunnels(_ node: NodeID) -> Bool {
-        guard let place = table?.topology.memberIndex(of: node) else { return false }
-        return table?.topology.members[place].protocolVersion ?? 0 >= PeerVersions.tunnels
     }
 
     /// Records that `node` hears `owner`.

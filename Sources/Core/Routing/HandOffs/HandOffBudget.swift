@@ -90,7 +90,7 @@ struct HandOffBudget {
         if !missing.isEmpty { output.append(missing.span.bytes) }
     }
 
-    /// Records the requests that an answer reports; a release that reports none counts as busy.
+    /// Records the requests that an answer reports; an answer that is cut short counts as busy.
     mutating func hear(_ answer: HandOffHeader, in payload: RawSpan) {
         let count =
             payload.byteCount > answer.count

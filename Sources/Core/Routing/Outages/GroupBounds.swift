@@ -17,12 +17,12 @@ public struct GroupBounds: Equatable, Sendable {
     static var slotCount: Int { 1 << slotBits }
 
     /// The address bound to which ``slots`` belong.
-    private var reopening: UInt64
-    /// Each slot's bound, or 0 before its first request; empty if the requests were not recorded.
+    private var reopening: UInt64 = 0
+    /// Each slot's bound, or 0 before its first request; empty until the address reopens.
     private var slots: [UInt64] = []
 
-    /// Creates a record that extends no address bound up to `epoch`.
-    public init(unrecordedUntil epoch: UInt64 = 0) { reopening = epoch }
+    /// Creates a record without any request.
+    public init() {}
 
     /// Returns the slot of a key's group.
     @inline(__always)

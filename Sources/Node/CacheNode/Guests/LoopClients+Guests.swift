@@ -61,8 +61,7 @@ extension LoopClients {
         shared.cluster?.guests.addLink(
             of: GuestBook.Entry(
                 greeting.id, machine(of: greeting, connection),
-                account: account.map { percentEncoded($0.name) },
-                announcesStop: greeting.version >= PeerVersions.tunnels))
+                account: account.map { percentEncoded($0.name) }))
     }
 
     /// Records a line that was refused for lack of a login, if it is a guest's greeting.
@@ -86,8 +85,10 @@ extension LoopClients {
                 "a near node needs a cluster, if only of one: give this node --data-dir")
         }
         guard cluster.guest == nil else { return .refused("this is a near node itself") }
-        guard min(greeting.version, PeerVersions.newest) >= PeerVersions.guests else {
-            return .refused("the two releases do not work together")
+        guard greeting.version >= PeerVersions.oldest else {
+            return .refused(
+                "the near node's release is too old: upgrade it to Kiln"
+                    + " \(PeerVersions.oldestRelease) first")
         }
         guard let table else { return .unavailable("this node has not joined a cluster yet") }
         guard table.topology.memberIndex(of: greeting.id) == nil else {

@@ -35,33 +35,17 @@ public struct Metric: Sendable {
 /// A builder for a list of metrics.
 struct MetricList {
     private(set) var metrics: [Metric] = []
-    /// The rows of the table of statistics whose metrics have not been added.
-    private var rows = Statistic.table.filter { $0.export != nil }
 
-    /// Adds the metrics of these statistics, each with all its series.
-    ///
-    /// This only keeps the order of earlier releases; ``addOtherStatistics(_:)`` adds the rest.
-    mutating func addStatistics(_ totals: NodeTotals, _ sources: Statistic.Source...) {
-        for source in sources {
-            guard let row = rows.first(where: { $0.source == source }) else {
-                preconditionFailure("\(source) has no metric that is yet to be added")
-            }
-            addMetric(of: row, totals)
+    /// Adds the metrics of the table of statistics, each with all its series.
+    mutating func addStatistics(_ totals: NodeTotals) {
+        var added: Set<String> = []
+        for row in Statistic.table {
+            guard let export = row.export, added.insert(export.name).inserted else { continue }
+            let series = Statistic.table.filter { $0.export?.name == export.name }
+            add(
+                export.name, export.help, row.kind == .counter ? .counter : .gauge,
+                series.map { ($0.export?.labels ?? [], Double(totals[$0])) })
         }
-    }
-
-    /// Adds the metrics of all statistics that have not been added.
-    mutating func addOtherStatistics(_ totals: NodeTotals) {
-        while let row = rows.first { addMetric(of: row, totals) }
-    }
-
-    private mutating func addMetric(of row: Statistic, _ totals: NodeTotals) {
-        guard let export = row.export else { preconditionFailure("\(row.source) has no metric") }
-        let series = rows.filter { $0.export?.name == export.name }
-        rows.removeAll { $0.export?.name == export.name }
-        add(
-            export.name, export.help, row.kind == .counter ? .counter : .gauge,
-            series.map { ($0.export?.labels ?? [], Double(totals[$0])) })
     }
 
     mutating func gauge(_ name: String, _ help: String, _ value: Double) {

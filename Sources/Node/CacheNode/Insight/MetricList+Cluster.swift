@@ -155,6 +155,7 @@ extension NodeView {
     public var metrics: [Metric] {
         let totals = NodeTotals(publishedBy: shared)
         var list = MetricList()
+        list.addStatistics(totals)
         list.addMemcached(shared, totals)
         list.addKiln(self, totals)
         list.addCluster(shared)

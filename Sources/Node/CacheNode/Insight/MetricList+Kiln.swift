@@ -22,30 +22,15 @@ extension MetricList {
         gauge(
             "kiln_stopping", "1 while the node hands off its items and stops.",
             shared.isLeaving.load(ordering: .relaxed) ? 1 : 0)
-        addLoops(shared, totals)
+        addLoops(shared)
         addMemory(totals, gapBytes: shared.shards.pool.gapBytes)
         addHotKeys(shared)
-        addStatistics(
-            totals, .loop(.copies), .loop(.heldKeys), .loop(.copyReads), .loop(.lockFreeReads),
-            .loop(.nearReads), .loop(.copyRounds), .loop(.copyRoundsSuspended))
-        addStatistics(
-            totals, .loop(.forwardedReads), .loop(.savedBytes), .loop(.nearFetches),
-            .loop(.nearFetchesRefused), .loop(.nearInvalidations), .loop(.nearHeldKeys),
-            .loop(.directoryBytes), .loop(.copiesUnprofitable))
         addWaits(shared)
-        addStatistics(
-            totals, .loop(.ownerAnswered), .loop(.clientKeys), .loop(.forwardedKeys),
-            .loop(.resentRequests), .loop(.backupsSent), .loop(.backupReads), .loop(.heldReplies))
-        addOtherStatistics(totals)
         addUsage(shared)
         addLatencies(shared)
     }
 
-    private mutating func addLoops(_ shared: NodeShared, _ totals: NodeTotals) {
-        addStatistics(
-            totals, .loop(.keys), .loop(.turns), .loop(.protocolErrors), .loop(.idleKicks),
-            .loop(.clientsGivenUp), .loop(.handshakes), .loop(.handshakeErrors),
-            .loop(.authCommands), .loop(.authErrors), .loop(.blockedConnections))
+    private mutating func addLoops(_ shared: NodeShared) {
         let busy = shared.hotKeys.read { Array($0.latest.loops.enumerated()) }
         guard !busy.isEmpty else { return }
         add(
@@ -64,7 +49,6 @@ extension MetricList {
                 ("uploads", store.pendingBytes), ("buffers", Int(clamping: totals[.bufferBytes])),
                 ("slack", store.slackBytes), ("gaps", gapBytes),
             ])
-        addStatistics(totals, .shard(\.store.merges), .shard(\.store.compactions))
     }
 
     private mutating func addHotKeys(_ shared: NodeShared) {

@@ -46,17 +46,12 @@ extension MetricList {
     }
 
     private mutating func addConnections(_ shared: NodeShared, _ totals: NodeTotals) {
-        addStatistics(totals, .loop(.currentConnections))
         gauge(
             "memcached_max_connections", "Client connections allowed at once.",
             shared.connectionLimit)
-        addStatistics(
-            totals, .loop(.totalConnections), .loop(.rejectedConnections), .loop(.connectionYields),
-            .loop(.acceptPauses))
         gauge(
             "memcached_accepting_connections", "Whether connections are accepted.",
             totals[.acceptsPaused] == 0 ? 1 : 0)
-        addStatistics(totals, .loop(.bytesRead), .loop(.bytesWritten))
     }
 
     private mutating func addCommands(_ totals: NodeTotals) {
@@ -80,14 +75,9 @@ extension MetricList {
     }
 
     private mutating func addItems(_ shared: NodeShared, _ totals: NodeTotals) {
-        addStatistics(totals, .shard(\.store.liveBytes))
         gauge(
             "memcached_limit_bytes", "Bytes this server may use for storage.",
             shared.shards.pool.limitBytes)
-        addStatistics(
-            totals, .shard(\.store.heldBytes), .shard(\.store.items), .shard(\.store.totalItems),
-            .shard(\.store.evictions), .shard(\.store.reclaimed), .shard(\.commands.storeTooLarge),
-            .shard(\.commands.storeNoMemory))
         counter(
             "memcached_direct_reclaims_total", "Times a write had to free memory itself.",
             totals.store.merges)

@@ -40,15 +40,7 @@ extension HandedConnection {
         let buffered = UnsafeRawBufferPointer(
             start: connection.pointee.input.base, count: connection.pointee.input.count)
         keepInput(unfinished, buffered: Array(buffered))
-        guard let unsent = connection.state.output else { return }
-        guard unread.isEmpty else {
-            self.unread = unread
-            return
-        }
-        keepOutput(
-            unsent.pointee.bytes,
-            values: unsent.pointee.splices.map { ($0.offset, $0.value.bytes) },
-            sent: unsent.pointee.sent)
+        if connection.state.output != nil { self.unread = unread }
     }
 
     /// Starts serving the connection, or closes it and returns false if the settings forbid it.
@@ -80,9 +72,8 @@ extension HandedConnection {
             connection.pointee.input.append(start, count: bytes.count)
         }
         clients.noteInput(connection)
-        if !output.isEmpty || !unread.isEmpty {
+        if !unread.isEmpty {
             clients.deliver(&router)
-            clients.reply.bytes.append(output.span.bytes)
             for extent in unread {
                 clients.reply.splice(external: shared.restart.inheritedReplies.retain(extent))
             }

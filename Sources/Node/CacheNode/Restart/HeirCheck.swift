@@ -10,7 +10,6 @@ internal import NodeControl
 internal import NodeMemory
 internal import NodeTransport
 internal import Primitives
-internal import Routing
 
 /// Both sides of the check that precedes a restart in place.
 public enum HeirCheck {
@@ -28,7 +27,7 @@ public enum HeirCheck {
     private static let nameLine = "kiln-heir-name: "
     /// The line of a child that has returned the contents of its settings files.
     private static let settingsLine = "kiln-heir-settings"
-    /// The line with which an heir says that it can read a table with backup roles.
+    /// The line with which an heir says that it can read backup roles; 0.5.0 requires it.
     private static let rolesLine = "kiln-heir-backup-roles"
     /// The longest time that a child may take.
     private static let timeoutSeconds = 30
@@ -39,8 +38,8 @@ public enum HeirCheck {
     struct Heir {
         /// The layout and geometry of the heir's memory.
         let plan: String
-        /// The files that were checked; nil for an older release, which reads them again.
-        let settings: HandedSettings?
+        /// The files that were checked.
+        let settings: HandedSettings
     }
 
     /// True if this process is such a child.
@@ -55,11 +54,6 @@ public enum HeirCheck {
             return 78
         }
         let isMember = record.sockets.contains { $0.role == .peer }
-        // Only a release before 0.3.0 passes no settings, and its cluster would refuse this one.
-        if isMember, SettingsFiles.inherited == nil {
-            print("kiln: this cluster's release is too old; \(PeerVersions.upgradeAdvice)")
-            return 78
-        }
         try CacheNodeMain.check(
             configuration, InheritedSockets(record.sockets, isRehearsal: true),
             greeting: isMember ? MembersToGreet(encoded: record.cluster) : nil)
@@ -82,14 +76,13 @@ public enum HeirCheck {
         _ program: NodeProgram, sockets: [HandedSocket], _ shared: NodeShared, tend: () -> Void
     ) throws(RestartFailure) -> Heir {
         let clock = shared.clock
-        // An older release would ignore the variable and start a second node, so ask it first.
+        // A program that ignores the variable would start a second node, so ask it first.
         var probe = program
         probe.arguments = ["kiln", "restart", "--check-support"]
         let support = try output(of: probe, HandoverRecord(), nil, clock, tend)
         guard support.contains(where: { $0 == supportLine }) else {
             throw RestartFailure(
-                "\(program.path) cannot take over a running node (it says: \(reason(support))); to"
-                    + " run an older release, stop the node and start it again")
+                "\(program.path) cannot take over a running node (it says: \(reason(support)))")
         }
         var record = HandoverRecord()
         record.sockets = sockets
@@ -105,27 +98,10 @@ public enum HeirCheck {
             throw RestartFailure(reason(lines))
         }
         try checkConflicts(lines, shared)
-        if shared.topology?.hasBackupRoles == true, !lines.contains(where: { $0 == rolesLine }) {
-            throw RestartFailure(
-                "\(program.path) is an older release, which cannot read this cluster's backups")
-        }
-        let plan = String(line.dropFirst(verdict.count))
-        if lines.contains(where: { $0 == settingsLine }) {
-            guard let settings = file.read().flatMap({ try? HandedSettings(protobuf: $0) }) else {
-                throw RestartFailure("the check has not returned the settings that it read")
-            }
-            return Heir(plan: plan, settings: settings)
-        }
-        guard shared.cluster == nil else {
-            throw RestartFailure(
-                "\(program.path) is older than \(PeerVersions.oldestRelease), and cannot run in"
-                    + " this cluster"
-            )
-        }
-        guard let stream = streams.first else { return Heir(plan: plan, settings: nil) }
-        throw RestartFailure(
-            "\(program.path) is an older release, which would find the pipe \(stream.path) empty;"
-                + " stop the node and start it again")
+        guard lines.contains(where: { $0 == settingsLine }),
+            let settings = file.read().flatMap({ try? HandedSettings(protobuf: $0) })
+        else { throw RestartFailure("the check has not returned the settings that it read") }
+        return Heir(plan: String(line.dropFirst(verdict.count)), settings: settings)
     }
 
     /// Checks the files and the name that the child cannot tell from this process's own.

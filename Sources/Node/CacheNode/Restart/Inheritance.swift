@@ -120,9 +120,6 @@ struct Inheritance {
         while shared.shards.wereIndexesLost, shared.isLoading, shared.clock.now < end {
             usleep(5_000)
         }
-        if shared.listeners.allSatisfy(\.isUnix), shared.configuration.isNear {
-            record.keepConnectionsOfUnwantedPorts()
-        }
         let (count, connections) = (shared.inboxes.count, record.connections)
         let isLate = Interval(pause) >= StallWatch.timeout
         shared.restart.inheritedReplies.open(record.replies.take(), shared.shards.pool)

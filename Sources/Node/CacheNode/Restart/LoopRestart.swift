@@ -243,8 +243,6 @@ struct LoopRestart {
         }
         var handed = HandedConnection(
             connection, unread: unread[connection.pointee.number]?.extents ?? [])
-        // The socket may have taken over a TCP connection; see `keepConnectionsOfUnwantedPorts`.
-        if shared.listeners[connection.pointee.listener].isUnix { handed.port = 0 }
         handed.awaitsResult =
             connection.state.output == nil
             && shared.restart.observers.contains(connection.pointee.number)

@@ -19,7 +19,7 @@ struct MembersToGreet {
             .map { ($0.name, $0.peer) }
     }
 
-    /// Decodes ``encoded``; a previous release passes nothing.
+    /// Decodes ``encoded``.
     init(encoded: [UInt8]) {
         for line in String(decoding: encoded, as: UTF8.self).split(separator: "\n") {
             let words = line.split(separator: " ").map(String.init)

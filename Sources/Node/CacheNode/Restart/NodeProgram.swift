@@ -63,22 +63,23 @@ struct NodeProgram {
 
     /// Replaces this process with an heir, and returns an `errno` only if that fails.
     ///
-    /// The heir starts with `settings` if there are any. It runs the file at ``path``, unless
+    /// The heir starts with `settings`. It runs the file at ``path``, unless
     /// `executable` is the descriptor of another one.
     func replaceProcess(
-        _ record: HandoverRecord, in file: HandoverFile, settings: HandedSettings?,
+        _ record: HandoverRecord, in file: HandoverFile, settings: HandedSettings,
         executable: Int32? = nil
     ) -> Int32 {
         guard let settingsFile = HandoverFile() else { return errno }
         defer { settingsFile.close() }
-        for code in [file.write(record), settingsFile.write(settings?.protobuf ?? [])]
+        for code in [file.write(record), settingsFile.write(settings.protobuf)]
         where code != 0 {
             return code
         }
         RestartMoment.recordWritten.reach()
         for descriptor in record.descriptors { _ = fcntl(descriptor, F_SETFD, 0) }
-        var variables = [file.pass(as: Inheritance.variable)]
-        if settings != nil { variables.append(settingsFile.pass(as: SettingsFiles.variable)) }
+        let variables = [
+            file.pass(as: Inheritance.variable), settingsFile.pass(as: SettingsFiles.variable),
+        ]
         return withVectors(adding: variables, removing: []) { arguments, environment in
             if let executable {
                 fexecve(executable, arguments, environment)

@@ -40,7 +40,7 @@ struct NodeRestart {
             }
             defer { file.close() }
             let heir = try prepare()
-            shared.restart.replies.begin(shared.configuration, usesFile: heir.settings != nil)
+            shared.restart.replies.begin(shared.configuration)
             let isInFile = shared.shards.file?.descriptor != nil
             let record = stopServing(keepsMemory: isInFile && heir.plan == shared.shards.plan)
             let code =
@@ -157,17 +157,14 @@ struct NodeRestart {
 
     /// Runs the heir in this process, and returns an `errno` only if that is impossible.
     private func replaceProcess(
-        _ record: HandoverRecord, _ file: HandoverFile, _ settings: HandedSettings?
+        _ record: HandoverRecord, _ file: HandoverFile, _ settings: HandedSettings
     ) -> Int32 {
         var record = record
         let running = open("/proc/self/exe", O_RDONLY | O_CLOEXEC)
         record.previousExecutable = running >= 0 ? running : nil
         record.previousSettings = SettingsFiles.shared.settings
         record.previousArguments = Array(program.arguments.joined(separator: "\0").utf8)
-        var passed = record
-        // An older release would keep the descriptor open forever.
-        if settings == nil { passed.previousExecutable = nil }
-        let code = program.replaceProcess(passed, in: file, settings: settings)
+        let code = program.replaceProcess(record, in: file, settings: settings)
         _ = fcntl(file.descriptor, F_SETFD, FD_CLOEXEC)
         let failure = RestartFailure("cannot run \(program.path)", code: code)
         return Fallback.run(record, because: failure.reason) ?? code
@@ -183,7 +180,6 @@ extension [HandedSocket] {
                     role, descriptor: $0.descriptor, name: $0.name, port: $0.port,
                     isLocal: $0.isLocal)
                 socket.isManaged = $0.isManaged
-                socket.isWanted = true
                 return socket
             }
         }

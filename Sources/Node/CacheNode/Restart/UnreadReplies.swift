@@ -21,7 +21,6 @@ final class UnreadReplies: Sendable {
     private static let marginBytes = 1 << 20
 
     private struct State {
-        var usesFile = false
         var file: Int32?
         var limitBytes = 0
         var usedBytes = 0
@@ -34,16 +33,16 @@ final class UnreadReplies: Sendable {
     /// The file; nil if no reply is unread.
     var file: Int32? { state.withLock { $0.file } }
 
-    /// Sets the size limit; `usesFile` is false for an older heir, which needs inline copies.
-    func begin(_ configuration: NodeConfiguration, usesFile: Bool) {
+    /// Sets the size limit.
+    func begin(_ configuration: NodeConfiguration) {
         let share = min(max(Self.leastBytes, configuration.memoryLimitBytes / 4), Self.mostBytes)
         let limit = max(share, configuration.itemSizeLimitBytes + Self.marginBytes)
-        state.withLock { ($0.usesFile, $0.limitBytes) = (usesFile, limit) }
+        state.withLock { $0.limitBytes = limit }
     }
 
     /// Stores a connection's unread replies.
     ///
-    /// - Returns: Their extents, which are empty for an older heir; nil if they do not fit.
+    /// - Returns: Their extents, or nil if they do not fit.
     func store(_ output: borrowing PendingOutput) -> [HandedConnection.Extent]? {
         let (values, sent) = (
             output.splices.map { (offset: $0.offset, bytes: $0.value.bytes) }, output.sent
@@ -56,13 +55,9 @@ final class UnreadReplies: Sendable {
                 let growth = pieces.reduce(0) { sum, piece in
                     let key = Self.addresses(piece.bytes)
                     let isNew = state.offsets[key] == nil && known.insert(key).inserted
-                    return sum + (isNew || !state.usesFile ? piece.bytes.count : 0)
+                    return sum + (isNew ? piece.bytes.count : 0)
                 }
                 guard state.usedBytes + growth <= state.limitBytes else { return nil }
-                guard state.usesFile else {
-                    state.usedBytes += growth
-                    return []
-                }
                 var extents: [HandedConnection.Extent] = []
                 for (bytes, sent) in pieces {
                     let key = Self.addresses(bytes)

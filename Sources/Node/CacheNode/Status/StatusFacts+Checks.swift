@@ -81,13 +81,13 @@ extension StatusFacts {
 
     /// One warning for each cause.
     private var flashProblems: [StatusCheck] {
-        let concerned = nodes.filter { $0.concerns.contains(.badFlash) }
+        let concerned = nodes.filter {
+            $0.concerns.contains(.badFlash) && !$0.health.flashProblem.isEmpty
+        }
         return Set(concerned.map(\.health.flashProblem)).sorted().map { problem in
             let names = Self.names(concerned.filter { $0.health.flashProblem == problem })
-            // Kiln 0.3.0 reports no cause.
-            let cause = problem.isEmpty ? "is missing, failing or too slow" : problem
             return .warning(
-                "The flash file of \(names) \(cause).", "See docs/operating/flash.md#failures.")
+                "The flash file of \(names) \(problem).", "See docs/operating/flash.md#failures.")
         }
     }
 
@@ -126,10 +126,6 @@ extension StatusFacts {
             return "Anyone on the private network can connect without a login (--insecure)."
         }
         let reporting = nodes.filter { $0.load != nil }
-        guard reporting.allSatisfy({ $0.load?.health != nil }) else {
-            // Kiln 0.3.0 does not report which.
-            return "Clients log in, or must be on the nodes' machines."
-        }
         let remote = reporting.filter { $0.concerns.contains(.remoteClients) }
         let concerns = (remote.isEmpty ? reporting : remote).reduce(NodeConcerns()) {
             $0.union($1.concerns)

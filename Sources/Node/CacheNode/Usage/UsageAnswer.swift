@@ -31,7 +31,6 @@ enum UsageAnswer {
         var silent: [String] = []
         for (node, account) in accounts {
             let rows = account?.usage ?? []
-            // A node of an older release answers without usage data.
             if rows.isEmpty { silent.append(shared.clientName(of: node)) }
             sum.add(rows)
         }

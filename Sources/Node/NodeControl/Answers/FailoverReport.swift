@@ -17,7 +17,6 @@ package struct FailoverReport: Equatable, Sendable {
         reason =
             switch obstacle {
             case nil, .setting: nil
-            case .olderRelease: "a member runs an older release"
             case .noLeader: "this node knows no leader"
             case .pausedRebalancing: "rebalancing is paused"
             case .tooFewVoters: "fewer than three voters are serving"

@@ -9,14 +9,14 @@ enum ReleaseText {
         number(of: KilnVersion.current)
         - (UnsafeSwitches.active.contains(.usesPreviousProtocol) ? 1 : 0)
 
-    /// Returns the number of a release such as `0.2.0`.
+    /// Returns the number of a release such as `1.2.3`.
     static func number(of name: String) -> UInt32 {
         name.split(separator: ".").reduce(0) {
             $0 * 1_000 + (UInt32($1.prefix(while: \.isNumber)) ?? 0)
         }
     }
 
-    /// Returns a member's release; nil if gossip has not brought it yet, or it is older than 0.3.0.
+    /// Returns a member's release; nil if the member names none.
     static func name(of member: SWIMInstance.Metadata) -> String? {
         let number = member.release
         guard number > 0 else { return nil }

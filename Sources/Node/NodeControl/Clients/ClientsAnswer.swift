@@ -143,7 +143,6 @@ struct ClientsAnswer {
                 + " run `kiln forget \(name)`"
         case .unlisted: "clients no longer ask \(name), which gives up its keys in \(wait)"
         case .observing: "\(gain); run `kiln follow on` for that"
-        case .formerRelease: "\(gain), but a node runs a release that cannot follow this rule"
         case .recentCrossing:
             "\(gain); the next crossing is allowed in \(wait), or after `kiln follow on`"
         case .confirming: "\(gain); keys start to move in \(wait) if that holds"

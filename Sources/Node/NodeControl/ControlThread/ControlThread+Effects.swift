@@ -131,7 +131,7 @@ extension ControlThread {
             _ = target.withPointer { sendto(descriptor, bytes, bytes.count, 0, $0, $1) }
         }
         let (text, receiver) = (message.protobuf, target.text)
-        send(cluster.keyring.seal(text, .datagram, to: receiver))
+        send(cluster.keyring.seal(text, .datagram))
         if let copy = cluster.keyring.plainCopy(of: text, to: receiver) { send(copy) }
     }
 }

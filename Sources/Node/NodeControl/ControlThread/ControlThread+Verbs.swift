@@ -139,7 +139,6 @@ extension ControlThread {
         case .noSuchMember: "there is no member of that name"
         case .memberAlive: "that member is alive: let it leave"
         case .noCluster: "this node belongs to no cluster yet"
-        case .olderRelease: "a member runs an older release: upgrade it first (see `kiln status`)"
         case .notFollowing:
             "the cluster does not follow its clients: that needs xxh3 placement and kiln follow on"
         }

@@ -19,8 +19,6 @@ final class OutgoingLink: PeerConnection {
     /// Messages that are queued until the greeting has shown whether the peer has a key.
     private var waiting: [[UInt8]] = []
     private var waitingBytes = 0
-    /// The peer's resolved address, formatted once when the link opens.
-    var targetText = ""
     /// The time of the last send.
     var lastUsed = Instant(nanoseconds: 0)
 
@@ -39,7 +37,7 @@ final class OutgoingLink: PeerConnection {
         }
         let sealed =
             isKeyless && keyring.admitsKeyless
-            ? ClusterKey.none.seal(text) : keyring.seal(text, .stream, to: targetText)
+            ? ClusterKey.none.seal(text) : keyring.seal(text, .stream)
         let head = (0..<4).map { UInt8(truncatingIfNeeded: sealed.count >> (8 * $0)) }
         output.append(head.span.bytes)
         output.append(sealed.span.bytes)
@@ -95,7 +93,6 @@ extension ControlThread {
         use(link) { () throws(PeerFailure) in
             let progress = try link.handle(events, at: now, asOneOf: { names(at: link.address) })
             guard case .opened = progress else { return }
-            link.targetText = link.target?.text ?? ""
             for text in link.takeWaiting() { link.add(text, cluster.keyring) }
             try link.transmit()
         }
@@ -104,8 +101,8 @@ extension ControlThread {
     /// Closes a link; the next message to its address reopens it.
     private func drop(_ link: OutgoingLink, _ reason: String) {
         let wasOpen = link.state == .open
-        // The peer may come back with a release that understands only the older format.
-        if let target = link.target { cluster.keyring.resetForm(at: target.text) }
+        // The peer may come back without a key.
+        if let target = link.target { cluster.keyring.forgetKey(at: target.text) }
         _ = link.takeWaiting()
         // A restart in place closes open links too, so only a failed attempt to connect is logged.
         if link.reset(reason, isExpected: wasOpen, at: now), !isEnding, !hasLeft(link.address) {

@@ -20,8 +20,6 @@ package final class GuestBook: Sendable {
         package let id: NodeID
         package let machine: GuestMachine
         let account: String?
-        /// True if the guest's release reports that it stops, so that a crash can be told apart.
-        let announcesStop: Bool
         /// The guest's latest report.
         package fileprivate(set) var load = CoherenceMessage.Load().ofGuest
         /// True while it gets no copies from this node.
@@ -29,9 +27,8 @@ package final class GuestBook: Sendable {
         /// The number of its lease links, of which all but one are about to close.
         fileprivate var links = 0
 
-        package init(_ id: NodeID, _ machine: GuestMachine, account: String?, announcesStop: Bool) {
+        package init(_ id: NodeID, _ machine: GuestMachine, account: String?) {
             (self.id, self.machine, self.account) = (id, machine, account)
-            self.announcesStop = announcesStop
         }
     }
 
@@ -69,7 +66,7 @@ package final class GuestBook: Sendable {
             guard let entry = state.entries[id], entry.links == 0 else { return }
             state.entries[id] = nil
             // After a restart, the new process may connect before the old one's link times out.
-            guard entry.announcesStop, entry.load.health?.isStopping != true,
+            guard entry.load.health?.isStopping != true,
                 state.vanished.count < Self.absentLimit,
                 !state.entries.values.contains(where: { $0.machine == entry.machine })
             else { return }

@@ -117,14 +117,9 @@ extension ClusterMetrics {
     private static let states = SWIMInstance.Status.allCases.map { (status: $0, text: "\($0)") }
 
     private static func outdated(among members: [SWIMInstance.Member]) -> [String] {
-        // Releases before this field count by their protocol, and a release that gossip has yet to
-        // bring must not count as older.
-        let running = members.lazy.filter { $0.status == .alive && $0.metadata.protocolVersion > 0 }
-        let version = running.map(\.metadata.protocolVersion).max() ?? 0
-        let release = running.map(\.metadata.release).max() ?? 0
-        return running.map(\.metadata).filter {
-            $0.protocolVersion < version || $0.release > 0 && $0.release < release
-        }.map(\.name).sorted()
+        let running = members.filter { $0.status == .alive }.map(\.metadata)
+        let newest = running.map(\.release).max() ?? 0
+        return running.filter { $0.release < newest }.map(\.name).sorted()
     }
 
     /// Replaces the metrics with the current ones.

@@ -149,8 +149,7 @@ package final class ClusterShared: Sendable {
         ranges = RangeStatistics(loops: loops)
         samples = SharedSamples(loops: loops)
         self.configuration = configuration
-        let keyring = try ClusterKeyring(
-            file: configuration.keyFile, name: member.name, bootID: bootID)
+        let keyring = try ClusterKeyring(file: configuration.keyFile)
         self.keyring = keyring
         tls =
             try configuration.linkProof == nil

@@ -18,8 +18,8 @@ struct ClusterHandover: Sendable {
     var deletes: [InheritedDelete] = []
     /// The encoded ``PassedEvents``, so that a fault in them cannot cost the rest of the record.
     var events: [UInt8] = []
-    /// The address's bounds for groups of keys; 0.3.0 passes none on.
-    var groups: GroupBounds?
+    /// The address's bounds for groups of keys.
+    var groups = GroupBounds()
 
     /// Returns the predecessor's record and resumes its identity, or nil if it does not apply.
     func resume(_ identity: inout Identity, hasDisk: Bool) -> Succession? {

@@ -192,8 +192,6 @@ package final class GuestDialer {
             return greet()
         case (.refused, _): throw loginRefusal
         case (_, "ERROR"): throw PeerFailure(mismatch: "it is not a Kiln node")
-        case _ where reply.hasPrefix("CLIENT_ERROR kiln: unknown verb"):
-            throw PeerFailure(mismatch: "it runs an older release: upgrade it, or use --join")
         default:
             let text = String(reply.filter { $0.isASCII && $0 >= " " }.prefix(200))
             let reason = "it answers: \(text)"

@@ -1,17 +1,15 @@
 // Cluster key rotation and replay protection.
-internal import Primitives
 internal import Synchronization
 internal import TLS
 
 /// A node's cluster keys: the first encrypts outgoing messages, and all are tried for decryption.
 ///
 /// This allows rotating the key without downtime: add the new key after the old one on every node,
-/// then move it first on every node, then remove the old one. Each message carries its sender's
-/// boot ID and a sequence number, and is accepted only once.
+/// then move it first on every node, then remove the old one. Each message is sealed with a
+/// per-process key (``ProcessSalt``), has a sequence number, and is accepted only once.
 ///
-/// There are two message formats. The new one uses a per-process key (``ProcessSalt``). The old one
-/// uses the cluster key itself, and is all that older releases support. A node sends the old format
-/// until the recipient has signalled support for the new one.
+/// The keyring also opens messages that are sealed with the cluster key itself, because 0.5.0
+/// begins with them towards every new address.
 ///
 /// While a running cluster gets its first key, the keyring also admits nodes without one.
 package final class ClusterKeyring: Sendable {
@@ -28,17 +26,10 @@ package final class ClusterKeyring: Sendable {
     package static let keyLimit = TLSSharedKey.limit
     /// The maximum number of replay windows; the least recently used one is evicted.
     private static let senderLimit = 4_096
+    /// The size of the sender, sequence number and transport that either format adds.
     private static let headBytes = 25
-    /// The maximum number of peers remembered as supporting per-process keys.
-    ///
-    /// Messages to all other peers are encrypted with the cluster key itself.
-    private static let listenerLimit = 4_096
-    /// A marker in old-format messages that tells the recipient that per-process keys are
-    /// supported.
-    ///
-    /// It replaces the upper half of the sender's name hash. That is harmless, because older
-    /// releases use the hash only to distinguish senders.
-    private static let newerMark: UInt64 = 0x6B69_6C6E
+    /// The maximum number of peers that are remembered as having a key.
+    private static let keyedLimit = 4_096
     /// The maximum number of bytes that sealing adds.
     static let overheadBytes = ClusterKey.overheadBytes + headBytes
 
@@ -54,31 +45,19 @@ package final class ClusterKeyring: Sendable {
         /// The number of messages decrypted so far, which serves as the LRU clock for `windows`.
         package var opened: UInt64 = 0
         package var salt = ProcessSalt()
-        /// The addresses of the nodes that support per-process keys.
-        package var listeners: Set<String> = []
+        /// The addresses of the nodes that are known to have a key.
+        package var keyed: Set<String> = []
     }
 
     private let path: String?
     private let state: Mutex<State>
-    private let name: UInt64
-    private let bootID: UInt64
-    private let sealed = Atomic<UInt64>(0)
-    /// True if this node never uses per-process keys, like an older release.
-    private let usesOldFormat: Bool
     private let isKeylessAllowed = Atomic(false)
     private let isOpen = Atomic(false)
 
     /// Loads the keys for one process of a node; without a file, the cluster has no key.
-    package init(
-        file path: String?, name: String, bootID: UInt64,
-        usesOldFormat: Bool = UnsafeSwitches.active.contains(.usesPreviousProtocol)
-    ) throws(NodeError) {
+    package init(file path: String?) throws(NodeError) {
         self.path = path
-        self.usesOldFormat = usesOldFormat
         state = Mutex(State(keys: try Self.read(path)))
-        let hash = KeyHash(of: Array(name.utf8).span.bytes).value
-        self.name = usesOldFormat ? hash : Self.newerMark << 32 | hash >> 32
-        self.bootID = bootID
     }
 
     private static func read(_ path: String?) throws(NodeError) -> [ClusterKey] {
@@ -115,29 +94,18 @@ package final class ClusterKeyring: Sendable {
 
     /// Returns a datagram to send next to the sealed one, unless `address` is known to have a key.
     package func plainCopy(of text: [UInt8], to address: String) -> [UInt8]? {
-        guard admitsKeyless, !state.withLock({ $0.listeners.contains(address) }) else { return nil }
+        guard admitsKeyless, !state.withLock({ $0.keyed.contains(address) }) else { return nil }
         return ClusterKey.plainCopy(of: text)
     }
 
-    /// Seals a message for the node at `address`, which is formatted as ``SocketAddress/text``.
-    package func seal(_ text: [UInt8], _ way: Transport, to address: String) -> [UInt8] {
-        let (key, own) = state.withLock { state in
-            let isNewer = !state.keys[0].isNone && state.listeners.contains(address)
-            let own = isNewer ? (number: state.salt.nextNumber(), salt: state.salt.bytes) : nil
-            return (state.keys[0], own)
+    /// Seals a message with the primary key.
+    package func seal(_ text: [UInt8], _ way: Transport) -> [UInt8] {
+        let (key, number, salt) = state.withLock { state in
+            let number = state.salt.nextNumber()
+            return (state.keys[0], number, state.salt.bytes)
         }
         guard !key.isNone else { return key.seal(text) }
-        if let own {
-            return SaltedMessage.seal(text, salt: own.salt, number: own.number, way, under: key)
-        }
-        var bytes: [UInt8] = []
-        bytes.reserveCapacity(Self.headBytes + text.count)
-        let number = sealed.wrappingAdd(1, ordering: .relaxed).newValue
-        for word in [name, bootID, number] {
-            for shift in 0..<8 { bytes.append(UInt8(truncatingIfNeeded: word >> (shift * 8))) }
-        }
-        bytes.append(way.rawValue)
-        return key.seal(bytes + text)
+        return SaltedMessage.seal(text, salt: salt, number: number, way, under: key)
     }
 
     /// Decrypts a message; nil for a replay, an unknown key or the wrong transport.
@@ -149,27 +117,26 @@ package final class ClusterKeyring: Sendable {
         state.withLock { state in
             guard !state.keys[0].isNone else { return state.keys[0].open(bytes) }
             if admitsKeyless, let text = ClusterKey.keylessText(of: bytes) {
-                Self.recordFormat(address, isNewer: false, &state)
+                if let address { state.keyed.remove(address) }
                 return text
             }
             for key in state.keys {
-                if !usesOldFormat, let message = SaltedMessage(bytes, way, under: key) {
+                if let message = SaltedMessage(bytes, way, under: key) {
                     let sender = Sender(
                         name: Self.word(0, of: message.salt),
                         bootID: Self.word(1, of: message.salt),
                         way: way.rawValue)
                     guard Self.isNew(message.number, sender, &state) else { return nil }
-                    Self.recordFormat(address, isNewer: true, &state)
+                    Self.recordKey(at: address, &state)
                     return message.text
                 }
                 guard let text = key.open(bytes) else { continue }
                 guard text.count >= Self.headBytes, text[24] == way.rawValue else { return nil }
-                let name = Self.word(0, of: text[...])
                 let sender = Sender(
-                    name: name, bootID: Self.word(1, of: text[...]), way: way.rawValue)
+                    name: Self.word(0, of: text[...]), bootID: Self.word(1, of: text[...]),
+                    way: way.rawValue)
                 guard Self.isNew(Self.word(2, of: text[...]), sender, &state) else { return nil }
-                let isNewer = !usesOldFormat && name >> 32 == Self.newerMark
-                Self.recordFormat(address, isNewer: isNewer, &state)
+                Self.recordKey(at: address, &state)
                 return Array(text[Self.headBytes...])
             }
             return nil
@@ -180,22 +147,15 @@ package final class ClusterKeyring: Sendable {
         bytes.dropFirst(index * 8).prefix(8).reversed().reduce(0) { $0 << 8 | UInt64($1) }
     }
 
-    /// Stops using per-process keys for an address until its node signals support for them again.
-    package func resetForm(at address: String) {
-        state.withLock { state in
-            _ = state.listeners.remove(address)
-        }
+    /// Forgets that the node at `address` has a key, until its next sealed message.
+    package func forgetKey(at address: String) {
+        state.withLock { _ = $0.keyed.remove(address) }
     }
 
-    /// Records whether a peer supports per-process keys, which can change when the peer restarts.
-    private static func recordFormat(_ address: String?, isNewer: Bool, _ state: inout State) {
-        guard let address, state.listeners.contains(address) != isNewer else { return }
-        guard isNewer else {
-            state.listeners.remove(address)
-            return
-        }
-        if state.listeners.count >= listenerLimit { state.listeners = [] }
-        state.listeners.insert(address)
+    private static func recordKey(at address: String?, _ state: inout State) {
+        guard let address, !state.keyed.contains(address) else { return }
+        if state.keyed.count >= keyedLimit { state.keyed = [] }
+        state.keyed.insert(address)
     }
 
     private static func isNew(_ number: UInt64, _ sender: Sender, _ state: inout State) -> Bool {

@@ -9,14 +9,14 @@ struct BackupAnswer: ClusterAnswer {
         let name: String
         let backupNode: String?
         let ownedShare, protectedShare: Double
-        let missingCopies: Int?
-        let sharesMachine: Bool?
+        let missingCopies: Int
+        let sharesMachine: Bool
 
         /// The reason why a backup that has been sent does not protect all keys.
         var warning: String? {
             let node = printable(backupNode ?? "its backup node")
-            if sharesMachine == true { return "\(printable(name)) and \(node) share a machine" }
-            guard let missingCopies, missingCopies > 0 else { return nil }
+            if sharesMachine { return "\(printable(name)) and \(node) share a machine" }
+            guard missingCopies > 0 else { return nil }
             return "\(node) had no room for \(missingCopies) of \(printable(name))'s items"
         }
     }
@@ -24,8 +24,8 @@ struct BackupAnswer: ClusterAnswer {
     struct Count: Decodable {
         let prefix: String
         let items, copies: Int
-        /// True for a prefix that `kiln init` chooses by itself; 0.4.0 does not send it.
-        let isDefault: Bool?
+        /// True for a prefix that `kiln init` chooses by itself.
+        let isDefault: Bool
 
         var text: String {
             guard items > 0 else { return "none match \(printable(prefix))" }
@@ -80,25 +80,24 @@ struct BackupAnswer: ClusterAnswer {
 
     /// The members that come from the answer to `status`, which asks all nodes.
     struct Findings: Decodable {
-        let reserves: [Reserve]?
-        let unprotectedSessions: [Sessions]?
+        let reserves: [Reserve]
+        let unprotectedSessions: [Sessions]
     }
 
     let epoch: Int
     let prefixes: [String]
     let protectedShare: Double
-    let isProtected, isMember: Bool
+    let isProtected, isCopied, isMember: Bool
     let warning: String?
     let owners: [Owner]
-    /// The members that 0.3.0 does not send.
-    let isCopied: Bool?
-    let counts: [Count]?
+    let counts: [Count]
+    /// The ``Findings``; nil if the node has refused `status`.
     let reserves: [Reserve]?
     let unprotectedSessions: [Sessions]?
 
     /// True if nothing is left to send to another machine, even if some items did not fit.
-    var isDone: Bool { (isCopied ?? isProtected) && sharingOwner == nil }
-    var sharingOwner: Owner? { owners.first { $0.sharesMachine == true } }
+    var isDone: Bool { isCopied && sharingOwner == nil }
+    var sharingOwner: Owner? { owners.first(where: \.sharesMachine) }
 
     static let needsNode = "backups need a second node that owns keys"
 
@@ -112,7 +111,7 @@ struct BackupAnswer: ClusterAnswer {
             ("backed up", printable(prefixes.joined(separator: " "))),
             ("protected", Self.percent(protectedShare)),
         ]
-        let shown = (counts ?? []).filter { $0.items > 0 || $0.isDefault != true }
+        let shown = counts.filter { $0.items > 0 || !$0.isDefault }
         lines += shown.map { ("items", $0.text) }
         lines += (reserves ?? []).map { ("reserve", $0.text) }
         lines += owners.compactMap(\.warning).map { ("warning", $0) }
@@ -209,15 +208,15 @@ public struct BackupSession {
         guard let status = try client.askIfPossible(["status"]) else { return reply }
         let findings = try BackupAnswer.Findings(json: status, from: server)
         var json = JSONText.written(reply)
-        json.add("reserves", (findings.reserves ?? []).map(\.json))
-        json.add("unprotected_sessions", (findings.unprotectedSessions ?? []).map(\.json))
+        json.add("reserves", findings.reserves.map(\.json))
+        json.add("unprotected_sessions", findings.unprotectedSessions.map(\.json))
         return Array(json.description.utf8)
     }
 
     /// Returns true if keys are backed up and all are protected.
     func isProtected() throws(ConsoleError) -> Bool {
         var client = try MemcachedClient(administering: server)
-        // An older release does not know the verb.
+        // A standalone node refuses the verb.
         guard let reply = try client.askIfPossible(["backup"]) else { return false }
         let state = try BackupAnswer(json: reply, from: server)
         return state.isProtected || state.isDone

@@ -22,8 +22,8 @@ struct ClientsAnswer: ClusterAnswer {
     let listsOtherServers: Bool
     let sampledKeys: Int
     let score, oneHopRatio: Double?
-    /// The way in which clients connect; nil from an older release.
-    let routing: String?
+    /// The way in which clients connect.
+    let routing: String
     let warnings: [String]
     let note: String?
     let members: [Member]
@@ -32,7 +32,7 @@ struct ClientsAnswer: ClusterAnswer {
         let placedBy = placement.split(separator: ";").map { Self.text(of: $0) }
         var lines = [("follow", mode), ("keys placed by", placedBy.joined(separator: "; "))]
         lines += rules.map { ("clients hash by", Self.text(of: $0.rule[...], like: $0.libraries)) }
-        if let text = routing.flatMap({ Self.routings[$0] }) { lines.append(("clients ask", text)) }
+        if let text = Self.routings[routing] { lines.append(("clients ask", text)) }
         if listsOtherServers { lines.append(("server list", "has servers outside this cluster")) }
         let predicted = score.map { "; the rules predict \(percentage($0))" } ?? ""
         lines += [

@@ -59,7 +59,7 @@ struct RingAnswer: ClusterAnswer {
     }
 
     let placement: String
-    /// The clients' hash in use and the next one; older releases send neither.
+    /// The clients' hash in use and the next one; a standalone node sends neither.
     let function, crossing: String?
     let arcs, overrides: Int
     let members: [Member]
@@ -174,22 +174,22 @@ struct UsageAnswer: ClusterAnswer {
         let prefix: String
         let items: Int
         let bytes, hitsPerS, evictionsPerS: Double
-        let flashBytes: Double?
+        let flashBytes: Double
     }
 
     let prefix: String
     let items: Int
     let bytes, hitsPerS, evictionsPerS: Double
-    let flashBytes: Double?
+    let flashBytes: Double
     let parts: [Part]
-    /// The keys that no part covers; 0.4.0 does not send it.
-    let other: Part?
+    /// The keys that no part covers.
+    let other: Part
     let silent: [String]
     var columns: Int?
 
     mutating func fit(to columns: Int) { self.columns = columns }
 
-    private var usesFlash: Bool { flashBytes ?? 0 > 0 }
+    private var usesFlash: Bool { flashBytes > 0 }
 
     var heading: [(name: String, value: String)] {
         let lines = [
@@ -198,14 +198,14 @@ struct UsageAnswer: ClusterAnswer {
             ("evictions", rateText(evictionsPerS)),
         ]
         let missing = [("no answer", printable(silent.joined(separator: ", ")))]
-        let flash = usesFlash ? [("on flash", byteText(flashBytes ?? 0))] : []
+        let flash = usesFlash ? [("on flash", byteText(flashBytes))] : []
         return lines + flash + (silent.isEmpty ? [] : missing)
     }
 
     var rows: Table? {
         let headings = ["KEYS", ">ITEMS", ">BYTES", ">SHARE", ">HITS/S", ">EVICTIONS/S"]
         var named = parts.map { (name: $0.prefix + "*", part: $0) }
-        if let other, other.items > 0 || other.hitsPerS + other.evictionsPerS >= 0.5 {
+        if other.items > 0 || other.hitsPerS + other.evictionsPerS >= 0.5 {
             named.append(("other", other))
         }
         return Table(headings + (usesFlash ? [">ON FLASH"] : []), of: named) { row in
@@ -215,7 +215,7 @@ struct UsageAnswer: ClusterAnswer {
                 percentage(bytes > 0 ? part.bytes / bytes : 0), decimal(part.hitsPerS, places: 0),
                 decimal(part.evictionsPerS, places: 0),
             ]
-            return usesFlash ? cells + [byteText(part.flashBytes ?? 0)] : cells
+            return usesFlash ? cells + [byteText(part.flashBytes)] : cells
         }.fitted(to: columns, shortening: "KEYS")
     }
 }
@@ -264,13 +264,9 @@ struct StopPlanAnswer: ClusterAnswer {
 
 /// The reply to `kiln outage-answers`.
 struct OutageSettingAnswer: ClusterAnswer {
-    let setting, inForce: String
+    let setting: String
 
-    var heading: [(name: String, value: String)] {
-        let fallback = "\(printable(inForce)) until every node runs a release with soft answers"
-        return [("outage answers", printable(setting))]
-            + (setting == inForce ? [] : [("in force", fallback)])
-    }
+    var heading: [(name: String, value: String)] { [("outage answers", printable(setting))] }
 }
 
 /// The reply to `kiln failover`.
@@ -286,13 +282,9 @@ struct FailoverAnswer: ClusterAnswer {
 
 /// The reply to `kiln after-outage`.
 struct AfterOutageAnswer: ClusterAnswer {
-    let setting, inForce: String
+    let setting: String
 
-    var heading: [(name: String, value: String)] {
-        let fallback = "\(printable(inForce)) until every node runs a release with this setting"
-        return [("after outage", printable(setting))]
-            + (setting == inForce ? [] : [("in force", fallback)])
-    }
+    var heading: [(name: String, value: String)] { [("after outage", printable(setting))] }
 }
 
 /// The reply to a command that changes the cluster's state.

@@ -1,12 +1,9 @@
 /// An event in the answer to `kiln events` or `kiln top`.
 struct ClusterEvent: Decodable, Equatable, Sendable {
-    struct HotKey: Decodable, Equatable, Sendable {}
-
     let timeUnixS: Int64
     let text: String
-    /// The event's kind; nodes of earlier releases set it only for hot-key events.
+    /// The event's kind; nil in the answer to `kiln top`.
     let kind: String?
-    let hotKey: HotKey?
 }
 
 /// Selects the events to show.
@@ -30,10 +27,7 @@ public struct EventFilter: Equatable, Sendable {
 
     /// Returns true if `event` matches the filter's time span and kinds.
     private func keeps(_ event: ClusterEvent) -> Bool {
-        guard times.contains(event.timeUnixS) else { return false }
-        guard !kinds.isEmpty else { return true }
-        if let kind = event.kind { return kinds.contains(kind) }
-        return event.hotKey == nil || kinds.contains("hot-key")
+        times.contains(event.timeUnixS) && (kinds.isEmpty || kinds.contains { $0 == event.kind })
     }
 
     /// Returns a `kiln events` reply without the events that do not match the filter.

@@ -41,7 +41,7 @@ package struct MembersAnswer: ClusterAnswer {
     let leader, remedy: String?
     let hasMajority: Bool?
     let failover: FailoverAnswer?
-    /// True if the table has a column for the version, which scripts for 0.2.0 do not expect.
+    /// True if the table has a column for the version.
     var isWide = false
 
     private enum CodingKeys: CodingKey {

@@ -148,20 +148,10 @@ public struct RestartReport: Report {
     private static func ask(
         _ words: [String], _ client: inout MemcachedClient, _ server: ServerTarget
     ) throws(ConsoleError) -> RestartReport {
-        do throws(ConsoleError) {
-            return try RestartReport(client.ask(words), from: server)
-        } catch {
-            guard case .refused(_, let reply) = error,
-                reply.hasPrefix("CLIENT_ERROR kiln: unknown verb")
-            else { throw error }
-            throw failure(
-                server,
-                "it runs an older release, which cannot restart in place; stop the node and start"
-                    + " it again")
-        }
+        try RestartReport(client.ask(words), from: server)
     }
 
-    /// Asks for the status on a new connection, after a crash or from an older release.
+    /// Asks for the status on a new connection, after a crash.
     private static func reconnect(
         _ client: inout MemcachedClient, to server: ServerTarget
     ) throws(ConsoleError) -> RestartReport {

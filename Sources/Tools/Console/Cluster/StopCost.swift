@@ -17,7 +17,7 @@ public struct StopCost: Decodable, Sendable {
         do {
             answer = try client.ask(["leave", "plan"] + (node.map { [$0] } ?? []))
         } catch {
-            // An older release has no such verb. Any other refusal meets the command itself, too.
+            // A refusal meets the command itself, too.
             guard case .refused = error else { throw error }
             return nil
         }

@@ -18,7 +18,7 @@ struct LiveScreen {
         }
         var drawn = [title(state)]
         if let snapshot = state.snapshot {
-            drawn += warning(snapshot.down ?? []) + nodes(snapshot) + nearNodes(snapshot)
+            drawn += warning(snapshot.down) + nodes(snapshot) + nearNodes(snapshot)
             drawn += advice(snapshot.hotKeyWarning)
         }
         drawn.append("")
@@ -62,7 +62,7 @@ struct LiveScreen {
     private func nodes(_ snapshot: LiveSnapshot) -> [String] {
         let shown = Array(snapshot.nodes.filter { $0.near == nil }.prefix(max(1, lines / 3)))
         return zip(shown, NodeLines.lines(shown, columns: columns)).map { node, line in
-            let needsAttention = node.busy >= 0.9 || node.owedDeletes ?? 0 > 0
+            let needsAttention = node.busy >= 0.9 || node.owedDeletes > 0
             let colour: Style = node.state != "alive" ? .red : needsAttention ? .yellow : .plain
             return style(clipped(line), colour)
         }

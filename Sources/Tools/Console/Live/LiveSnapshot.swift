@@ -20,9 +20,7 @@ struct LiveSnapshot: Decodable, Equatable, Sendable {
         let bytes, limitBytes: UInt64
         let loops: [Loop]
         /// The soft answers since the node started, and the deletes that it owes now.
-        ///
-        /// They are nil if the answering node runs an older release.
-        var softAnswers, owedDeletes: Int?
+        var softAnswers, owedDeletes: Int
         /// The share of its clients' keys that a cluster node answers without forwarding.
         var oneHopRatio: Double?
         /// The details of a near node; nil for other nodes.
@@ -54,8 +52,8 @@ struct LiveSnapshot: Decodable, Equatable, Sendable {
     var hotKeys: [HotKeyRow]
     /// The latest events, the newest first.
     let events: [ClusterEvent]
-    /// The members that are down; nil if the answering node runs an older release.
-    var down: [DownMember]?
+    /// The members that are down.
+    var down: [DownMember]
     /// The share of the backed-up keys that is protected; nil if no key is backed up.
     var protectedShare: Double?
     /// The warning of `kiln status` about hot keys, which the caller adds; nil if there is none.

@@ -16,7 +16,7 @@ enum NodeLines {
         Field(rank: 1) { "\(percentage($0.busy)) busy" },
         Field(rank: 2) { rateText($0.opsPerS) },
         Field(rank: 3) { node in
-            let (soft, owed) = (node.softAnswers ?? 0, node.owedDeletes ?? 0)
+            let (soft, owed) = (node.softAnswers, node.owedDeletes)
             return soft > 0 || owed > 0 ? "\(soft) soft  \(owed) owed" : ""
         },
         Field(rank: 4) { "hits \(percentage($0.hitRatio))" },

@@ -72,6 +72,8 @@ private struct HandedStream {
     private var (executed, steps) = (0, 0)
     private var process = Process()
     private var file = File()
+    /// The file of the unread replies.
+    private var replies: [UInt8] = []
 
     init(commands count: Int, seed: UInt64) {
         random = SeededGenerator(seed: seed)
@@ -179,9 +181,19 @@ private struct HandedStream {
         var connection = HandedConnection(descriptor: 3)
         connection.bytesToSwallow = process.bytesToSwallow
         connection.keepInput(process.unfinished, buffered: process.input)
+        let (output, splices, sent) = (process.output, process.splices, process.sent)
+        replies = []
         Self.largeValue.withUnsafeBytes { value in
-            connection.keepOutput(
-                process.output, values: process.splices.map { ($0, value) }, sent: process.sent)
+            output.withUnsafeBytes { bytes in
+                let values = splices.map { (offset: $0, bytes: value) }
+                for piece in HandedConnection.unsentPieces(bytes, values: values, sent: sent) {
+                    connection.unread.append(
+                        .init(
+                            offset: replies.count + piece.sent,
+                            count: piece.bytes.count - piece.sent))
+                    replies += piece.bytes
+                }
+            }
         }
         var record = HandoverRecord()
         record.connections = [connection]
@@ -195,7 +207,8 @@ private struct HandedStream {
             return false
         }
         process = Process()
-        (process.input, process.output) = (connection.input, connection.output)
+        process.input = connection.input
+        process.output = connection.unread.flatMap { replies[$0.offset..<$0.offset + $0.count] }
         process.bytesToSwallow = connection.bytesToSwallow
         return true
     }

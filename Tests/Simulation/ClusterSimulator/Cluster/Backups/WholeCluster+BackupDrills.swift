@@ -144,7 +144,7 @@ extension WholeCluster {
         for link in links { link.isBlocked = false }
         try run(until: world.now + absence)
         try run(atMost: 2 * Self.outagePatience) { _ in write.isAnswered }
-        guard write.isAcknowledged || isInPlace || !backups.hasRoles || !settings.movesItems else {
+        guard write.isAcknowledged || isInPlace || !settings.movesItems else {
             throw Finding("a write in flight survives its owner's crash", write.brief)
         }
         try settle(within: ClusterSimulation.recovery, "a lost owner comes back")
@@ -154,7 +154,7 @@ extension WholeCluster {
     ///
     /// The new item stands for another client's lock, which the delete must not remove.
     mutating func loseReplyToDelete() throws(Finding) {
-        guard backups.hasRoles, let list = try awaitProtection(), isMissingNoDisk else { return }
+        guard let list = try awaitProtection(), isMissingNoDisk else { return }
         let owners = nodes.indices.filter { !backedUpKeys(of: $0, list).isEmpty }
         guard let owner = backups.random.pick(owners),
             let key = backups.random.pick(backedUpKeys(of: owner, list)),

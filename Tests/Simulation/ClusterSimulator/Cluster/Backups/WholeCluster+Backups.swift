@@ -18,8 +18,6 @@ struct BackupPlanning {
     private static let prefixes = ["", "key-", "key-1", "key-2", "key-3"].map { Array($0.utf8) }
 
     let isUsed: Bool
-    /// False if the cluster keeps the rules of 0.3.0, as it does during an upgrade.
-    let hasRoles: Bool
     var random: SeededGenerator
     /// The time at which an item was last evicted under each key, on any node.
     var evictedAt: [Int: Int64] = [:]
@@ -29,7 +27,6 @@ struct BackupPlanning {
     init(_ options: SimulationOptions) {
         random = SeededGenerator(seed: options.seed, purpose: 70)
         isUsed = random.chance(permille: 350) || options.hasBackups
-        hasRoles = options.seed % 7 != 0
     }
 
     /// Draws a prefix; half of them cover all keys.

@@ -106,7 +106,7 @@ extension WholeCluster {
         let end = world.now + Self.lossTime + 3_000_000_000
         while world.now < end, let key = backups.random.pick(values.keys.sorted()) {
             if backups.random.chance(permille: 150) {
-                values[key] = try store(key, through: others, attempts: backups.hasRoles ? 1 : 3)
+                values[key] = try store(key, through: others, attempts: 1)
             }
             try expect(key, toBe: values[key], at: backups.random.pick(others) ?? 0)
             try run(until: world.now + backups.random.within(0...60_000_000))

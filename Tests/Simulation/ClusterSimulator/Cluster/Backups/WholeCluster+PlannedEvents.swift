@@ -14,7 +14,7 @@ extension WholeCluster {
 
     /// Begins an event, and kills a machine after some of its tables.
     mutating func loseMachineDuringEvent(_ values: inout [Int: String]) throws(Finding) {
-        guard backups.hasRoles, try awaitProtection() != nil, isMissingNoDisk, settings.movesItems,
+        guard try awaitProtection() != nil, isMissingNoDisk, settings.movesItems,
             !values.isEmpty,
             leaderControl?.state.operatorOverrides.isPaused == false,
             let owners = leaderControl?.topology?.members.filter({ $0.weight > 0 && !$0.isNear }),

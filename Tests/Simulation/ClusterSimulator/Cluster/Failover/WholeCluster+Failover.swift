@@ -56,7 +56,7 @@ extension WholeCluster {
                 let owners = nodes.filter { table.owns($0.id) }
                 return owners.count > 1 && isMissingNoDisk ? accusing.pick(owners) : nil
             case .rationed, .incompleteBackups: try awaitStableTable()
-            case .setting, .olderRelease, .noLeader, .pausedRebalancing, .tooFewVoters: return nil
+            case .setting, .noLeader, .pausedRebalancing, .tooFewVoters: return nil
             }
         }
         return nil

@@ -30,7 +30,6 @@ extension WholeCluster {
         var settings = settings
         settings.protocolVersion = node.protocolVersion
         settings.release.oldestVersion = PeerVersions.oldest
-        if backups.hasRoles { settings.release.backupRolesVersion = PeerVersions.lastingBackups }
         return settings
     }
 
