@@ -67,6 +67,21 @@ def test_links_lead_somewhere(page: Path) -> None:
         assert not anchor or anchor in anchors(target), link
 
 
+def test_no_page_or_help_text_names_a_release_that_is_no_longer_a_neighbour() -> None:
+    versions = (REPOSITORY / "Sources/Core/Routing/Frames/PeerVersions.swift").read_text()
+    (oldest,) = re.findall(r'oldestRelease = "0\.(\d+)\.\d+"', versions)
+    pages = [page for page in PAGES if page.name not in ("CHANGELOG.md", "compatibility.md")]
+    commands = [file for end in ("Command*", "Options") for file in REPOSITORY.glob(f"Sources/Tools/kiln/**/*{end}.swift")]
+    assert commands
+    named = [
+        (file.name, found[0])
+        for file in pages + commands
+        for found in re.finditer(r"(?<![\w.])0\.(\d+)\.\d+(?!\.?\d)", re.sub(r"(?m)^ *//.*", "", file.read_text()))
+        if int(found[1]) < int(oldest)
+    ]
+    assert named == []
+
+
 def test_pages_that_other_files_mention_exist() -> None:
     """Help texts, logs, alerts and comments name pages by their path, with or without a heading."""
     folders = [".ci", "Benchmarks", "Sources", "Tests", "clients", "docker", "docs", "packaging", "proto", "scripts"]
