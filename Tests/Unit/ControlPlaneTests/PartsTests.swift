@@ -321,7 +321,7 @@ import Testing
         .leaseResponse(
             LeaseResponse(
                 clock: .max, bootID: 2, milliseconds: 1_800, settledEpoch: 3, spreadEpoch: 4,
-                isNoVoter: true, commitIndex: 5, spreadFlush: 9, sweptFlush: 8, latestFlush: 0,
+                isNoVoter: true, commitIndex: 5, spreadFlush: 9, sweptFlush: 8, latestFlush: 7,
                 isRestartNoted: true)),
         .rangeReport(
             RangeReport(

@@ -205,6 +205,12 @@ import Testing
 
     // MARK: Older releases
 
+    /// A leader of 0.5.0 takes a node that omits fields 6 and 7 to know every flush.
+    @Test func aLeaseRequestHasFlushNumbersOfZero() {
+        let fields: [UInt8] = [6 << 3, 0, 7 << 3, 0]
+        #expect(Array(LeaseRequest.blank.protobuf.suffix(4)) == fields)
+    }
+
     /// An older release reads a flush as a command that changes nothing.
     @Test func aFormerReleaseGoesOnWithTheSameTable() throws {
         let command = Command.flushPrefixes([[97]], sweptThrough: 3)
