@@ -338,6 +338,7 @@ public enum CacheNodeMain {
     private static func adopt(_ configuration: NodeConfiguration, _ shared: NodeShared) {
         let connections = try? raiseDescriptorLimit(for: configuration)
         shared.live.adopt(configuration, connections: connections ?? shared.connectionLimit)
+        shared.reloadClientSettings(configuration)
         if let connections { warn(ofConnections: connections, configuration, shared.logger) }
         shared.verbosity.value = configuration.verbosity
         let (limit, shards) = (configuration.memoryLimitBytes, shared.shards)

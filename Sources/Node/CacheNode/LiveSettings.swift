@@ -18,27 +18,21 @@ public final class LogVerbosity: Sendable {
     }
 }
 
-/// The settings that a reload can change, stored as atomics that the loops read on demand.
+/// The settings that a reload can change, which the loops read on demand.
 final class LiveSettings: Sendable {
     let connectionLimit = Atomic(0)
-    /// The item size limit that a guest has learned from its owners, in bytes.
-    let ownersItemSizeLimit = Atomic(Int.max)
-    let idleTimeoutSeconds = Atomic(0)
     let allowsShutdown = Atomic(false)
-    let dumpEnabled = Atomic(false)
-    let watchEnabled = Atomic(false)
-    let restrictions: SharedRestrictions
+    let clients: SharedClientSettings
 
-    init(_ restrictions: SharedRestrictions) { self.restrictions = restrictions }
+    init(_ clients: ClientSettings) { self.clients = SharedClientSettings(clients) }
+
+    /// The seconds after which an idle client is closed; 0 means never.
+    var idleTimeoutSeconds: Int { clients.current.idleTimeoutSeconds ?? 0 }
 
     /// Applies reloaded settings; `connections` is the connection limit after capping by `ulimit
     /// -n`.
     func adopt(_ configuration: NodeConfiguration, connections: Int) {
         connectionLimit.store(connections, ordering: .relaxed)
-        idleTimeoutSeconds.store(configuration.idleTimeoutSeconds, ordering: .relaxed)
         allowsShutdown.store(configuration.allowsShutdown, ordering: .relaxed)
-        restrictions.refusesFlushes = !configuration.enabled.flushAll
-        dumpEnabled.store(configuration.enabled.dumps, ordering: .relaxed)
-        watchEnabled.store(configuration.enabled.watch, ordering: .relaxed)
     }
 }

@@ -16,6 +16,8 @@ enum LoopMessage: Sendable {
     case makeRoom
     /// Accept clients, because the node has its first serve lease.
     case beginServing
+    /// Read the client settings again, because they have changed.
+    case reloadSettings
     /// Close all connections and exit.
     case stop
     /// Take a step of a restart in place.

@@ -135,7 +135,9 @@ public struct NodeConfiguration: Equatable, Sendable {
     /// Scripts use it to find the port if ``port`` is 0. Each line has the form `client PORT`.
     public var portsFile: String?
     /// Seconds of inactivity after which a client connection is closed; 0 disables the timeout.
-    public var idleTimeoutSeconds = 0
+    ///
+    /// Without a value, a near node takes the cluster's, and another node has none.
+    public var idleTimeoutSeconds: Int?
     /// The handling of hot keys (`--hot-keys`).
     public var hotKeys = HotKeysMode.on
     /// Rules for hot keys by their prefixes (`--hot-keys-policy`).
@@ -229,7 +231,7 @@ public struct NodeConfiguration: Equatable, Sendable {
         try check("-a", unixSocketMask, in: 0...0o777)
         try check("--near-memory (in MiB)", nearMemoryBytes >> 20, in: Self.nearMemoryRange)
         try check("--save-timeout", saveSeconds, in: Self.saveRange)
-        try check("--idle-timeout", idleTimeoutSeconds, in: 0...Int(Int32.max))
+        try check("--idle-timeout", idleTimeoutSeconds ?? 0, in: 0...Int(Int32.max))
         try hotKeyRules.validate()
         try check("--fill-limit", fillLimit, in: 0...Int(Int32.max))
         try fillRules.validate()

@@ -82,7 +82,7 @@ final class NodeShared: Sendable {
         clientCount = ClientCount(addressLimit: configuration.connectionsPerAddress)
         warnings = ClientWarnings(logger)
         transition = SecurityTransition(configuration)
-        live = LiveSettings(cluster?.restrictions ?? SharedRestrictions())
+        live = LiveSettings(configuration.clientSettings)
         prefixes = PrefixStatistics(delimiter: configuration.prefixDelimiter)
         crawler.tracksSizes.store(configuration.tracksSizes, ordering: .relaxed)
         self.cluster = cluster
@@ -119,8 +119,7 @@ final class NodeShared: Sendable {
         watchers = WatchHub(clock: clock)
         authWorker = try AuthWorker(inboxes: boxes)
         hotKeys = try HotKeyAggregator(
-            configuration.hotKeys, redactsKeys: configuration.redactsKeys,
-            rules: configuration.hotKeyRules, restrictions: live.restrictions)
+            configuration.hotKeys, rules: configuration.hotKeyRules, settings: live.clients)
         warnOfOpenKeys()
         registerUsagePrefixes()
         if prefixes.isEnabled { applyWatching() }

@@ -1,5 +1,6 @@
 import ArgumentParser
 import CacheNode
+import NodeTransport
 
 /// The options that limit the load on the origin when many clients miss keys at once.
 struct FillOptions: ParsableArguments {

@@ -18,8 +18,8 @@ import Testing
         #expect(
             try KnownCluster(protobuf: schema.pass(known.protobuf, as: "KnownCluster")) == known)
         let welcome = GuestWelcome(
-            cluster: 1, node: NodeID(2), rights: 200, prefix: [97], refusesFlushes: true,
-            redactsKeys: true, itemSizeLimit: 8 << 20)
+            cluster: 1, node: NodeID(2), rights: 200, prefix: [97], settings: .fullest)
+        #expect(welcome.protobuf.count <= GuestWelcome.byteLimit)
         let bytes = try schema.pass(welcome.protobuf, as: "GuestWelcome")
         #expect(try GuestWelcome(protobuf: bytes) == welcome)
         #expect(schema.unmet.isEmpty)

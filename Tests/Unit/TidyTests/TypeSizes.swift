@@ -15,7 +15,7 @@ enum TypeSizes {
         "LoadGenerator.LoadSettings": 27,
         "LoadGenerator.LoadWorker": 31,
         "NodeControl.ClusterMetrics": 21,
-        "NodeControl.ClusterShared": 26,
+        "NodeControl.ClusterShared": 25,
         "NodeControl.ControlThread": 35,
         "Raft.RaftInstance": 22,
         "Routing.ClusterRouter": 24,

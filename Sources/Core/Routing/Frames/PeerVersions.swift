@@ -13,8 +13,10 @@ public enum PeerVersions {
     public static let oldest: UInt16 = 23
     /// The previous release, which still serves with the one before it.
     public static let oldestRelease = "0.5.0"
+    /// The version in which a near node takes all settings for clients from the owners.
+    public static let nearSettings: UInt16 = 24
     /// The newest version that this release supports; each new message gets a named number here.
-    public static let latest = oldest
+    public static let latest = nearSettings
 
     /// Negotiates the version to use with the sender of `hello`.
     ///

@@ -53,7 +53,7 @@ extension ServerAnswer {
             "reserved_fds", CacheNodeMain.reservedDescriptors(shared.configuration))
         text.appendStatistics(lines.take(through: "auth_errors"))
         let idleKicks = lines.take(through: "idle_kicks")
-        if shared.live.idleTimeoutSeconds.load(ordering: .relaxed) > 0 {
+        if shared.live.idleTimeoutSeconds > 0 {
             text.appendStatistics(idleKicks)
         }
         let handshakeErrors = lines.take(through: "ssl_handshake_errors")

@@ -1,6 +1,7 @@
 // `lru_crawler` and `watch`.
 internal import DataPlane
 internal import MemcacheProtocol
+internal import NodeTransport
 internal import Primitives
 internal import Synchronization
 
@@ -62,7 +63,7 @@ extension ServerAnswer {
         guard shared.crawler.isEnabled.load(ordering: .relaxed) else {
             return text.append(Self.crawlerDisabled)
         }
-        guard shared.live.dumpEnabled.load(ordering: .relaxed) else {
+        guard !shared.live.clients.current.refusesDumps else {
             return text.append(notAllowed)
         }
         guard let includesItems = Self.includesItems(classes) else {
@@ -94,7 +95,7 @@ extension ServerAnswer {
     // MARK: watch
 
     mutating func answerWatch() {
-        guard shared.live.watchEnabled.load(ordering: .relaxed) else {
+        guard !shared.live.clients.current.refusesWatching else {
             return text.append(ReplyText.watchNotAllowed)
         }
         var interest: WatchInterest = []

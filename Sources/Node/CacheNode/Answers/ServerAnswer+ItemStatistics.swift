@@ -105,7 +105,8 @@ extension ServerAnswer {
         }
         text.appendStatistic("kiln_save_to", text: settings.saveFile ?? "NULL")
         text.appendStatistic("umask", text: String(settings.unixSocketMask, radix: 8))
-        text.appendStatistic("shutdown_command", flag: settings.allowsShutdown)
+        text.appendStatistic(
+            "shutdown_command", flag: shared.live.allowsShutdown.load(ordering: .relaxed))
     }
 
     private mutating func appendLimitSettings() {
@@ -122,8 +123,7 @@ extension ServerAnswer {
             "auth_enabled_sasl",
             flag: settings.authFile != nil && settings.clientProtocol != .ascii)
         text.appendStatistic("auth_enabled_ascii", text: settings.authFile ?? "no")
-        let owners = shared.live.ownersItemSizeLimit.load(ordering: .relaxed)
-        text.appendStatistic("item_size_max", min(owners, settings.highestItemSizeLimit))
+        text.appendStatistic("item_size_max", shared.itemSizeLimit)
         // Kiln always rejects a connection over the limit at once, like `maxconns_fast`.
         text.appendStatistic("maxconns_fast", flag: true)
         text.appendStatistic("hashpower_init", 0)
@@ -136,11 +136,11 @@ extension ServerAnswer {
     }
 
     private mutating func appendSwitches() {
-        let settings = shared.configuration
-        text.appendStatistic("flush_enabled", flag: shared.allowsFlushes)
-        text.appendStatistic("dump_enabled", flag: settings.enabled.dumps)
+        let settings = shared.live.clients.current
+        text.appendStatistic("flush_enabled", flag: !settings.refusesFlushes)
+        text.appendStatistic("dump_enabled", flag: !settings.refusesDumps)
         text.appendStatistic("hash_algorithm", text: "xxh3")
-        text.appendStatistic("idle_timeout", settings.idleTimeoutSeconds)
+        text.appendStatistic("idle_timeout", settings.idleTimeoutSeconds ?? 0)
         text.appendStatistic("watcher_logbuf_size", WatchHub.queueBytes)
         text.appendStatistic("worker_logbuf_size", WatchTap.limitBytes)
         text.appendStatistic(
@@ -155,7 +155,7 @@ extension ServerAnswer {
             text.appendStatistic("ssl_ca_cert", text: tls.authorities ?? "NULL")
             text.appendStatistic("ssl_min_version", text: "tlsv\(tls.minimum.rawValue)")
         }
-        text.appendStatistic("kiln_watch_enabled", flag: settings.enabled.watch)
+        text.appendStatistic("kiln_watch_enabled", flag: !settings.refusesWatching)
     }
 
     /// Returns OpenSSL's verify mode for `check`, as memcached reports it.

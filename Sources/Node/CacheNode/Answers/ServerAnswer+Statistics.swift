@@ -68,7 +68,7 @@ extension ServerAnswer {
 
     private mutating func answerDetail() {
         // Prefixes reveal parts of keys, so refuse them if key dumps are disabled.
-        guard shared.live.dumpEnabled.load(ordering: .relaxed) else {
+        guard !shared.live.clients.current.refusesDumps else {
             isRefused = true
             return text.append(ReplyText.detailNotAllowed)
         }
@@ -112,7 +112,7 @@ extension ServerAnswer {
     private static let cachedumpBytes = 2 << 20
 
     private mutating func answerCachedump() {
-        guard shared.live.dumpEnabled.load(ordering: .relaxed) else {
+        guard !shared.live.clients.current.refusesDumps else {
             return text.append(ReplyText.dumpNotAllowed)
         }
         guard words.count >= 3 else { return text.append(ReplyText.badLine) }

@@ -1,4 +1,5 @@
 // Completes a node's options with the values that only the running node knows.
+internal import HotKeys
 internal import NodeControl
 internal import NodeMemory
 internal import NodeTransport
@@ -41,6 +42,7 @@ struct SettingValues {
             replace("memory-limit", mebibytes, source: "node")
         }
         replace("verbose", "\(shared.verbosity.value)", source: "node")
+        addInherited(shared)
         addExtended(shared)
         guard let cluster = shared.cluster else { return }
         fill("node-name", cluster.member.name)
@@ -54,9 +56,34 @@ struct SettingValues {
         }
     }
 
+    /// Adds the settings that a near node has taken from the owners.
+    private mutating func addInherited(_ shared: NodeShared) {
+        let (own, current) = (shared.live.clients.own, shared.live.clients.current)
+        for (given, row) in zip(Self.values(of: own), Self.values(of: current)) where given != row {
+            replace(row.name, row.value, source: "cluster")
+        }
+        guard own.itemSizeLimit == nil, current.itemSizeLimit != nil else { return }
+        let bytes = shared.itemSizeLimit
+        let size = bytes.isMultiple(of: 1 << 20) ? "\(bytes >> 20)m" : "\(bytes)"
+        replace("max-item-size", size, source: "cluster")
+    }
+
+    private static func values(of settings: ClientSettings) -> [(name: String, value: String)] {
+        let rules = settings.fillRules.map { "\(percentEncoded($0.prefix))=\($0.waitMilliseconds)" }
+        return [
+            ("disable-flush-all", "\(settings.refusesFlushes)"),
+            ("disable-dumping", "\(settings.refusesDumps)"),
+            ("disable-watching", "\(settings.refusesWatching)"),
+            ("redact-keys", "\(settings.redactsKeys)"),
+            ("wildcard-delete", "\(settings.deletesPrefixes)"),
+            ("idle-timeout", "\(settings.idleTimeoutSeconds ?? 0)"),
+            ("fill-wait", rules.joined(separator: " ")),
+        ]
+    }
+
     /// Adds the settings that memcached's `-o` can make too.
     private mutating func addExtended(_ shared: NodeShared) {
-        let seconds = shared.live.idleTimeoutSeconds.load(ordering: .relaxed)
+        let seconds = shared.live.idleTimeoutSeconds
         fill("idle-timeout", "\(seconds)")
         if let flash = shared.configuration.flash, shared.shards.flash != nil {
             fill("flash", "\(flash.path):\(flash.bytes >> 20)m")

@@ -12,8 +12,8 @@ extension LoopClients {
     /// Closes idle and stalled connections, checking once per second.
     mutating func closeIdle(_ router: inout ClusterRouter) {
         let second = now.second
-        let limit = UInt32(shared.live.idleTimeoutSeconds.load(ordering: .relaxed))
         guard second != lastReview.second else { return }
+        let limit = UInt32(clamping: shared.live.idleTimeoutSeconds)
         // `stats security` lists the clients without a protection by the time of this check.
         lastReview = (second, shared.transition.hasEntries(since: lastReview.second))
         noteReaders(second)

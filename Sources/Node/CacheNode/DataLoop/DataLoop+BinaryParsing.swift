@@ -83,7 +83,7 @@ extension DataLoop {
             windows[window].connection.state.beginLogin(at: now.second)
         case .noop, .version, .statistics, .flush, .quit: appendAnswer(window, slot)
         case .delete
-        where traffic.allowsWildcardDeletes
+        where settings.interceptsWildcards
             && batch.commands[slot].deletesPrefix(in: windows[window].bytes):
             appendAnswer(window, slot)
         default:

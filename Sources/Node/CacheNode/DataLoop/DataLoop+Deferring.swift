@@ -65,7 +65,7 @@ extension DataLoop {
     mutating func waitAfterMiss(_ entry: UnsafeMutablePointer<BatchEntry>) -> Bool {
         let connection = windows[Int(entry.pointee.window)].connection
         guard !connection.pointee.isPeer, isLast(entry),
-            let rule = shared.configuration.fillRules.rule(for: entry.pointee.key)
+            let rule = settings.fillRules.rule(for: entry.pointee.key)
         else { return false }
         return router.awaitFill(
             keyedCommand(of: entry), milliseconds: rule.waitMilliseconds,

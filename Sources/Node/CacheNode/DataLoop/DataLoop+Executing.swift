@@ -122,7 +122,7 @@ extension DataLoop {
         guard case .done(let result) = execution else {
             return finish(entry, execution, connection)
         }
-        if hasFillRules && result.outcome == .miss && local.isOnly
+        if settings.hasFillRules && result.outcome == .miss && local.isOnly
             && (verb == .get || verb == .gets) && waitAfterMiss(entry)
         {
             return noteExecuted(verb)
@@ -378,9 +378,9 @@ extension DataLoop {
         let (head, start) = (batch.heads + Int(local.command), clients.reply.bytes.count)
         let form = KeyedCommand.Form.binary(received(entry, local.command, local.lineStart), head)
         let execution = execute(entry, local, as: form, connection)
-        guard hasFillRules, case .done(let result) = execution, result.outcome == .miss,
+        guard settings.hasFillRules, case .done(let result) = execution, result.outcome == .miss,
             entry.pointee.verb == .gets,
-            shared.configuration.fillRules.apply(to: head.pointee, local.key.bytes)
+            settings.fillRules.apply(to: head.pointee, local.key.bytes)
         else { return }
         // Report the miss only if no other client is filling the key.
         let miss = Array(clients.reply.bytes.unsafeBytes[start...])

@@ -91,7 +91,7 @@ extension DataLoop {
         let command = KeyedCommand(form(of: step, entry), key: key, hash: entry.pointee.hash)
         let isNearRead = sharesMemory && command.isAnsweredByCopy && !hasBacklog(connection)
         let region = isNearRead ? clients.provideRegion(for: connection) : nil
-        let fillMilliseconds = hasFillRules ? fillMilliseconds(of: step, entry) : nil
+        let fillMilliseconds = settings.hasFillRules ? fillMilliseconds(of: step, entry) : nil
         let outcome = router.dispatch(
             command, step.route, of: &connection.pointee.routing, in: shards,
             line: step.form == .onlyKey && verb == .get ? step.key.line : nil, region: region,
@@ -163,7 +163,7 @@ extension DataLoop {
     private func fillMilliseconds(of step: RoutedCommand, _ entry: UnsafeMutablePointer<BatchEntry>)
         -> UInt32?
     {
-        let (rules, verb) = (shared.configuration.fillRules, entry.pointee.verb)
+        let (rules, verb) = (settings.fillRules, entry.pointee.verb)
         guard let rule = rules.rule(for: step.key.bytes) else { return nil }
         let mayWait =
             step.form == .binary

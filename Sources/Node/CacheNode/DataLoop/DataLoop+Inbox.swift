@@ -1,6 +1,7 @@
 // Handles messages from other threads to an event loop.
 internal import Coherence
 internal import DataPlane
+internal import MemcacheProtocol
 internal import NodeControl
 internal import NodeTransport
 internal import NodeViews
@@ -23,6 +24,9 @@ extension DataLoop {
                 clients.adopt(descriptor, listener: listener, peer: peer, hasGivenUp: hasGivenUp)
             case .makeRoom: clients.makeRoom(&router)
             case .beginServing: acceptor.beginServing()
+            case .reloadSettings:
+                settings = LoopSettings(shared)
+                parser.limits.valueBytes = shared.itemSizeLimit
             case .stop: beginStop()
             case .restart(let order): restart.obey(order, &acceptor, &clients, &router)
             case .describe(let survey): clients.describe(for: survey)
@@ -72,6 +76,7 @@ extension DataLoop {
         case .install(let table):
             if table.epoch != router.epoch { sampling.use(table.gate.table) }
             traffic.install(table, &clients, &router)
+            if number == 0 { shared.forgetSettings(ofNodesOutside: table.gate.table.topology) }
         case .adoptEpoch(let epoch): traffic.adopt(epoch: epoch, &router)
         case .restart(let stage):
             RouterRestart.enter(stage, &router)

@@ -121,7 +121,7 @@ extension DataLoop {
         case .set, .add, .replace, .append, .prepend, .cas, .metaSet:
             return appendStorage(window, slot)
         case .incr, .decr, .touch, .delete, .metaGet, .metaDelete, .metaArithmetic, .metaDebug:
-            if traffic.allowsWildcardDeletes && !windows[window].connection.pointee.isPeer
+            if settings.interceptsWildcards && !windows[window].connection.pointee.isPeer
                 && batch.commands[slot].deletesPrefix(in: windows[window].bytes)
             {
                 appendNode(window, slot)

@@ -96,6 +96,10 @@ extension DataLoop {
     ) -> Bool {
         let key = UnsafeRawBufferPointer(rebasing: line[command.key])
         let isSilent = command.verb == .delete && command.noreply
+        guard settings.deletesPrefixes else {
+            return clients.failRequest(
+                "cannot tell yet whether * is a wildcard", connection, isSilent, &router)
+        }
         guard key.count > 1 else {
             return clients.refuseFlush(
                 "a lone * is no prefix: flush_all deletes everything", isSilent)
@@ -159,7 +163,7 @@ extension DataLoop {
         let (connection, bytes) = (windows[window].connection, windows[window].bytes)
         let isFlush =
             command.verb == .delete
-            ? traffic.allowsWildcardDeletes && command.deletesPrefix(in: bytes)
+            ? settings.deletesPrefixes && command.deletesPrefix(in: bytes)
             : command.verb == .flushAll && command.exptime <= 0
         return isFlush && command.noreply
             && connection.state.access.refusal(of: command, in: bytes, isContinuing: false)

@@ -77,8 +77,7 @@ struct DataLoop: ~Copyable {
     private var stage = Stage.serving
     /// True if the node is configured for a cluster, even if it has not joined yet.
     let isClustered: Bool
-    /// True if a plain `get` that misses may wait for another client to store the key.
-    let hasFillRules: Bool
+    var settings: LoopSettings
     /// True if the node keeps copies in shared memory.
     let sharesMemory: Bool
 
@@ -126,7 +125,7 @@ struct DataLoop: ~Copyable {
         windows = .allocate(capacity: Self.eventLimit)
         isClustered = shared.cluster != nil
         sharesMemory = shared.regions != nil
-        hasFillRules = !shared.configuration.fillRules.isEmpty
+        settings = LoopSettings(shared)
     }
 
     deinit {
@@ -285,8 +284,7 @@ struct DataLoop: ~Copyable {
             return handle(connection, events)
         }
         if data >= Self.firstLink {
-            traffic.handleLink(Int(data - Self.firstLink), events, &clients, &router)
-            return parser.limits.valueBytes = traffic.itemSizeLimit
+            return traffic.handleLink(Int(data - Self.firstLink), events, &clients, &router)
         }
         guard data != 0 else { return readInbox() }
         checkForStall(at: shared.clock.now)

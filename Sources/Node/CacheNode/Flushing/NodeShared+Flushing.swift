@@ -3,13 +3,13 @@ internal import NodeTransport
 
 extension NodeShared {
     /// True if clients may flush through this node.
-    var allowsFlushes: Bool { live.restrictions.allowsFlushes }
+    var allowsFlushes: Bool { !live.clients.current.refusesFlushes }
 
     /// Returns the reason why a client may not flush a prefix, or nil if it may.
     func objection(
         toFlushing prefix: [UInt8], by client: ConnectionPointer
     ) -> String? {
-        guard !live.restrictions.refusesFlushes else {
+        guard !live.clients.own.refusesFlushes else {
             return "flushes are switched off on this node (-F)"
         }
         guard allowsFlushes else { return "flushes are switched off on the keys' owners (-F)" }

@@ -12,9 +12,12 @@ internal import Synchronization
 /// The terms on which a guest's link was accepted.
 final class AcceptedGuest {
     let pass: GuestPass
+    let greeting: GuestGreeting
     let welcome: GuestWelcome
 
-    init(_ pass: GuestPass, _ welcome: GuestWelcome) { (self.pass, self.welcome) = (pass, welcome) }
+    init(_ pass: GuestPass, _ greeting: GuestGreeting, _ welcome: GuestWelcome) {
+        (self.pass, self.greeting, self.welcome) = (pass, greeting, welcome)
+    }
 }
 
 extension LoopClients {
@@ -31,7 +34,7 @@ extension LoopClients {
             !connection.state.hasWritten
         else { return reply.bytes.append("CLIENT_ERROR kiln: guest is for near nodes\r\n") }
         let account = connection.state.access.account
-        let welcome = shared.welcome(for: account)
+        let welcome = shared.welcome(for: account, greeting)
         if let error = objection(to: greeting, welcome, router.table) {
             return reply.bytes.append(text: error.text)
         }
@@ -54,7 +57,7 @@ extension LoopClients {
         memory.inputBytes -= connection.pointee.input.capacity
         connection.state.becomeLink()
         connection.pointee.node = greeting.id
-        connection.pointee.guest = AcceptedGuest(pass, welcome)
+        connection.pointee.guest = AcceptedGuest(pass, greeting, welcome)
         connection.pointee.routing = RoutedConnection(UInt(bitPattern: connection), isPeer: true)
         router.admit(greeting.id, pass, over: router.queue(of: connection))
         guard pass.isLeaseLink else { return }
@@ -104,11 +107,10 @@ extension LoopClients {
     mutating func reviewGuests(_ router: inout ClusterRouter) {
         guard router.hasGuests else { return }
         for connection in all {
-            guard let guest = connection.pointee.guest,
-                guest.welcome != shared.welcome(for: connection.state.access.account)
-                    || now.second > connection.state.lastActiveSecond + Self.guestTimeoutSeconds
-            else { continue }
-            close(connection, &router)
+            guard let guest = connection.pointee.guest else { continue }
+            let welcome = shared.welcome(for: connection.state.access.account, guest.greeting)
+            let isSilent = now.second > connection.state.lastActiveSecond + Self.guestTimeoutSeconds
+            if isSilent || guest.welcome != welcome { close(connection, &router) }
         }
         closeGuestsHoldingInput(&router)
     }
@@ -139,16 +141,21 @@ extension LoopClients {
 }
 
 extension NodeShared {
-    fileprivate func welcome(for account: Account?) -> GuestWelcome {
+    fileprivate func welcome(for account: Account?, _ greeting: GuestGreeting) -> GuestWelcome {
         var welcome = GuestWelcome.blank
         guard let cluster else { return welcome }
         welcome.cluster = cluster.clusterID.load(ordering: .acquiring)
         welcome.node = cluster.member.id
         welcome.rights = (account?.rights ?? .usual).rawValue
         welcome.prefix = account?.prefix ?? []
-        welcome.refusesFlushes = !cluster.restrictions.allowsFlushes
-        welcome.redactsKeys = !cluster.restrictions.showsKeys
-        welcome.itemSizeLimit = configuration.itemSizeLimitBytes
+        if greeting.version < PeerVersions.nearSettings {
+            // The previous release reads the settings of every link, and only a short welcome.
+            welcome.settings = live.clients.current
+            welcome.settings.fillRules = []
+        } else if greeting.purpose == .leases {
+            // A change then closes only this link, and no request in flight fails.
+            welcome.settings = live.clients.current
+        }
         return welcome
     }
 }

@@ -81,28 +81,12 @@ extension PeerTraffic {
                     "cannot connect to \(link.name), so going through \(entrance)")
             }
         }
-        if link.guest != nil { adoptItemSizeLimit() }
+        if router.isLeaseLink(link.slot), let owner = link.guest?.welcome {
+            shared.inherit(owner.settings, from: owner.node)
+        }
         router.linkOpened(
             link.slot, clock: welcome.deadline, heardAt: heardAt, isTunnel: entrance != nil)
         carryOut(&clients, &router)
-    }
-
-    /// Takes the highest item size limit of the owners, unless this guest has one of its own.
-    private mutating func adoptItemSizeLimit() {
-        guard shared.configuration.followsItemSizeLimit else { return }
-        let highest = shared.configuration.highestItemSizeLimit
-        // An owner of 0.4.0 names no limit, and refuses a value that exceeds it.
-        let limits = links.compactMap { $0?.guest?.welcome?.itemSizeLimit }
-        let wanted = limits.map { $0 == 0 ? highest : $0 }.max() ?? highest
-        itemSizeLimit = min(wanted, highest)
-        guard shared.live.ownersItemSizeLimit.exchange(wanted, ordering: .relaxed) != wanted,
-            wanted > highest
-        else { return }
-        shared.logger.warning(
-            """
-            the cluster takes values of \(wanted) bytes, but this near node only \(highest), \
-            which is half of its memory limit: raise -m
-            """)
     }
 
     // MARK: Receiving

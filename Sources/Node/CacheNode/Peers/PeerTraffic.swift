@@ -25,8 +25,6 @@ struct PeerTraffic: ~Copyable {
     private(set) var links: [PeerLink?] = []
     /// The request for a delayed `flush_all` that is due but not yet complete.
     var dueFlush: ControlRequest?
-    /// True if deleting a key that ends in `*` deletes all keys with that prefix.
-    let allowsWildcardDeletes: Bool
     /// The running count of items per key range, and the time when the next count starts.
     var census: RangeCensus?
     var nextCensus = Instant(nanoseconds: 0)
@@ -37,8 +35,6 @@ struct PeerTraffic: ~Copyable {
     var guestReports = GuestReports()
     /// True on a near node, whose `stats` include the commands that it forwards.
     let countsCommands: Bool
-    /// The largest value that the loop accepts from clients; a guest learns it from the owners.
-    var itemSizeLimit: Int
 
     init(_ clients: borrowing LoopClients, _ parser: RequestParser) {
         shared = clients.shared
@@ -46,8 +42,6 @@ struct PeerTraffic: ~Copyable {
         number = clients.number
         self.parser = parser
         countsCommands = shared.configuration.isNear
-        itemSizeLimit = shared.configuration.highestItemSizeLimit
-        allowsWildcardDeletes = shared.configuration.deletesPrefixes
         caller = shared.cluster?.caller(clients.epoll, for: .data, clients.encryption.workspace)
     }
 

@@ -26,9 +26,7 @@ extension ControlThread {
             cluster.restart.note(news.topology.ring.afterOutage)
             cluster.restart.note(instance.state.addresses.routing)
             if let next = tables.add(news) { installOnLoops(next) }
-        case .leaseChanged(let lease):
-            exchangeRestrictions()
-            cluster.setLease(lease)
+        case .leaseChanged(let lease): cluster.setLease(lease)
         case .suspicionChanged(let id, let isSuspect):
             for loop in 0..<node.loopCount { node.send(.suspect(id, isSuspect), loop: loop) }
         case .pinsChanged(let pins):

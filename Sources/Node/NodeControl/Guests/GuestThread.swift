@@ -105,17 +105,12 @@ final class GuestThread {
         // The relay must reach no other cluster, even before the first table.
         cluster.clusterID.store(membership.choice(at: now) ?? 0, ordering: .releasing)
         relay.tend(at: now)
-        let (welcomes, problem) = (access.welcomes, search.problem(at: now))
+        let problem = search.problem(at: now)
         access.problem.withLock { $0 = problem }
         let fault = hasLease ? search.fault(among: members, at: now) : nil
         access.serverListFault.withLock { $0 = fault }
         if joinedAt != nil, now >= nextRestart {
             remember(members, of: membership.cluster, answeredAt: membership.ownServers.sorted())
-        }
-        if !welcomes.isEmpty {
-            cluster.restrictions.inherit(
-                refusesFlushes: welcomes.contains(where: \.refusesFlushes),
-                redactsKeys: welcomes.contains(where: \.redactsKeys), at: now)
         }
         let isReady = hasLease && !tables.isBusy && access.unreachable().isEmpty
         guard cluster.isAnnounced.load(ordering: .acquiring) else { return }

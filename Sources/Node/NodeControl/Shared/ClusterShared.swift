@@ -122,8 +122,6 @@ package final class ClusterShared: Sendable {
     package let handOffs = Mutex(HandOffProgress())
     /// The owed deletes, and the counts of soft answers.
     package let outages = SharedOutages()
-    /// The things that this node and the owners deny their clients.
-    package let restrictions = SharedRestrictions()
     /// The progress of a restart in place.
     package let restart = SharedRestart()
     /// The event loops' item counts for this node's key ranges.

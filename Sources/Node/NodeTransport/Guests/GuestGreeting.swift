@@ -85,15 +85,16 @@ package struct GuestGreeting: Equatable, Sendable {
 
 /// An owner's answer to a guest's greeting; the owner closes the link if any of it changes.
 package struct GuestWelcome: Equatable, Sendable {
+    /// The size limit in bytes, which fits the longest list of fill rules.
+    static let byteLimit = 32 << 10
+
     package var cluster: UInt64 = 0
     package var node = NodeID(0)
     /// The account's rights, one bit each.
     package var rights: UInt8 = 0
     package var prefix: [UInt8] = []
-    package var refusesFlushes = false
-    package var redactsKeys = false
-    /// The size of the largest value that the owner stores, in bytes; 0 from release 0.4.0.
-    package var itemSizeLimit = 0
+    /// The owner's settings for clients; a guest takes them from the link for its read lease.
+    package var settings = ClientSettings()
 }
 
 // In Protobuf's wire format; the schema is GuestWelcome in proto/guest.proto.
@@ -105,8 +106,6 @@ extension GuestWelcome: ProtobufMessage {
         try fields.id(2, &node)
         try fields.count(3, &rights)
         try fields.bytes(4, &prefix, limit: 250)
-        try fields.bool(5, &refusesFlushes)
-        try fields.bool(6, &redactsKeys)
-        try fields.int(10, &itemSizeLimit, limit: 1 << 30)
+        try settings.visit(&fields)
     }
 }

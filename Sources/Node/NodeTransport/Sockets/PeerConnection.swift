@@ -315,8 +315,9 @@ open class PeerConnection {
             guard try receive(Self.greetingRoom) else { return .waiting }
         } catch { throw guest?.explain(error) ?? error }
         if let guest, state == .greeting, try !logIn(guest) { return .waiting }
+        let limit = guest == nil ? 1_024 : GuestWelcome.byteLimit
         while input.count >= PeerFrame.headerBytes, let base = input.base {
-            guard let frame = PeerFrame(at: base), frame.payloadCount <= 1_024 else {
+            guard let frame = PeerFrame(at: base), frame.payloadCount <= limit else {
                 throw PeerFailure(wrongProtocolMessage)
             }
             let total = PeerFrame.headerBytes + frame.payloadCount

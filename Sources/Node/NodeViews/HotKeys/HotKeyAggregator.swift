@@ -56,7 +56,7 @@ package final class HotKeyAggregator: Sendable {
     }
 
     package let mode: HotKeysMode
-    private let restrictions: SharedRestrictions
+    private let settings: SharedClientSettings
     /// The operator's rules for key prefixes.
     private let rules: PrefixRules
     /// The per-process secret that seeds the count-min sketches.
@@ -91,13 +91,12 @@ package final class HotKeyAggregator: Sendable {
     }
 
     package init(
-        _ mode: HotKeysMode, redactsKeys: Bool = false, rules: [HotKeyRule] = [],
-        restrictions: SharedRestrictions = SharedRestrictions()
+        _ mode: HotKeysMode, rules: [HotKeyRule] = [],
+        settings: SharedClientSettings = SharedClientSettings()
     ) throws(NodeError) {
         wakeup = try Wakeup(isPolled: true)
         self.mode = mode
-        self.restrictions = restrictions
-        restrictions.redactsKeys = redactsKeys
+        self.settings = settings
         self.rules = rules.prefixRules
         var first = State()
         first.policy.rules = self.rules
@@ -326,7 +325,7 @@ package final class HotKeyAggregator: Sendable {
     // MARK: Key names
 
     /// True if keys are shown as keyed hashes.
-    package var redactsKeys: Bool { !restrictions.showsKeys }
+    package var redactsKeys: Bool { settings.current.redactsKeys }
 
     /// Returns a key's display name, or a keyed hash if keys are redacted.
     ///
