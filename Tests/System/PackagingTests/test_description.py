@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from blackbox.archives import unpack
 from blackbox.servers import kiln_binary
 from test_init import contents, init
 
@@ -74,6 +75,10 @@ def test_applying_twice_changes_nothing(cluster: Path) -> None:
         ("cache2: memory-limit = 128", ["cache2"], "reloads them"),
         ("cache2: memory-file =", ["cache2"], "restarts them in place"),
         ("near nodes: near-memory = 16", ["app"], "restarts its near node"),
+        ("near-memory = 16", ["app"], "restarts its near node"),
+        ("partial-replies = off", [*NODES, "app"], "restarts its near node"),
+        ("wildcard-delete = true", NODES, "reloads them"),
+        ("fill-wait = page:=500", NODES, "reloads them"),
         ("certificate-name = cache.example", NODES, "reloads them"),
         ("account = shop prefix=shop:", [*NODES, "shop"], "/run/kiln/near-shop.sock"),
         ("account = report read", NODES, "the files in kiln-cluster/report"),
@@ -172,7 +177,7 @@ def test_a_hand_edit_is_refused_until_the_description_has_it(cluster: Path) -> N
         ("echo bob:plain >>admin/users", "users:3: replace this line"),
         ("rm admin/users", "users: it cannot be opened"),
         ("echo 'file = x' >>admin/written", "damaged"),
-        ("rm admin/written", "run `kiln init --convert`"),
+        ("rm admin/written", "admin/written is missing"),
         ("sed -i '/^account = admin/d' admin/cluster.conf", "account = admin all"),
         (
             "sed -i '/^account/d; s/cache1/cache1=10.0.0.1/; /^trusted/s/false/true/' admin/cluster.conf",
@@ -211,6 +216,13 @@ def test_deleted_files_and_folders_are_written_again(cluster: Path) -> None:
         ("account = shop reed", "not reed"),
         ("account = ../shop", "an account's name"),
         ("web-server = web1 web2", "web2 is not an account"),
+        ("cache2: near-memory = 16", "only near nodes use near-memory"),
+        ("near nodes: fill-limit = 8", "only cache nodes use fill-limit"),
+        ("app: hot-keys-policy = a=never", "only cache nodes use hot-keys-policy"),
+        ("app: backup = a*", "only cache nodes use backup"),
+        ("cache2: failover = patient", "a setting of the whole cluster"),
+        ("interruption-wait = 2000", "sets interruption-wait for the near nodes"),
+        ("slab-growth-factor = 1.5", "Kiln ignores slab-growth-factor"),
     ],
 )
 def test_a_mistake_is_named_with_its_line(cluster: Path, line: str, message: str) -> None:
@@ -220,10 +232,31 @@ def test_a_mistake_is_named_with_its_line(cluster: Path, line: str, message: str
 
 
 @pytest.mark.parametrize(
-    ("line", "message"), [("account = cache1", "twice"), ("app: backup = a*", "app: --backup is for members")]
+    ("lines", "message"),
+    [
+        (["account = cache1"], "twice"),
+        (["app: max-item-size = 40m"], "app: "),
+        (["extended = hashpower=20"], "ignores -o hashpower"),
+        (["wildcard-delete = true", "app: wildcard-delete = no"], "take wildcard-delete from the cache nodes"),
+        (["near nodes: near-memory = 16", "near-memory = 32"], "sets near-memory for the near nodes"),
+    ],
 )
-def test_lines_that_contradict_each_other_are_refused(cluster: Path, line: str, message: str) -> None:
-    assert message in apply(cluster, line, code=78)
+def test_lines_that_contradict_each_other_are_refused(cluster: Path, lines: list[str], message: str) -> None:
+    assert message in apply(cluster, *lines, code=78)
+
+
+def test_a_cluster_without_near_nodes_refuses_their_settings_but_still_renews(tmp_path: Path) -> None:
+    init(tmp_path, "a b --server-list")
+    assert "this cluster has none" in apply(tmp_path / "kiln-cluster", "near-memory = 16", code=78)
+    assert installed(init(tmp_path, "--renew")) == ["a", "b"]
+
+
+def test_a_setting_goes_only_to_the_machines_that_use_it(cluster: Path) -> None:
+    lines = ["near-memory = 16", "protocol = ascii", "fill-limit = 8"]
+    apply(cluster, *lines, "account = shop", "shop: near-memory = 32")
+    found = {name: set(settings(cluster / name)) for name in ("cache1/kiln.conf", "app/near.conf")}
+    assert [[line for line in lines if line in file] for file in found.values()] == [lines[1:], lines[:2]]
+    assert "near-memory = 32" in settings(cluster / "shop/near-shop.conf")
 
 
 @pytest.mark.parametrize("ending", ["\n", "\r\n", "\r"])
@@ -312,9 +345,10 @@ def test_a_conversion_keeps_every_setting_and_account(old: Path) -> None:
     assert installed(apply(old)) == ["shop"]
 
 
-@pytest.mark.parametrize("change", ["rm admin/admin.password", "echo outdated >admin/admin.password"])
-def test_an_unconverted_directory_needs_no_current_admin_password(old: Path, change: str) -> None:
-    subprocess.run(change, shell=True, cwd=old, check=True)
+def test_a_conversion_needs_no_admin_password_but_refuses_a_wrong_one(old: Path) -> None:
+    (old / "admin/admin.password").write_text("outdated\n")
+    assert "does not match" in init(old.parent, "--add c", 78)
+    (old / "admin/admin.password").unlink()
     init(old.parent, "--add c")
     assert (old / "c/users").exists() and not (old / "c/admin.password").exists()
 
@@ -329,17 +363,29 @@ def test_monitoring_does_not_lock_out_the_tcp_clients_of_a_near_node(cluster: Pa
     assert "app" in installed(apply(cluster, "near nodes: listen = notls:127.0.0.1"))
 
 
-def test_an_unconverted_directory_gives_a_new_node_the_shared_edits(old: Path) -> None:
-    before = contents(old)
-    assert "were not copied: conn-limit" in init(old.parent, "--add c -m 64")
-    assert "--delete-folder" not in init(old.parent, "--renew")
-    del before["admin/cluster.conf"]
-    assert before.items() < contents(old).items()
-    added = settings(old / "c/kiln.conf")
-    assert {"max-item-size = 4m", "memory-limit = 64"} < set(added) and "shop:" in (old / "c/users").read_text()
-    init(old.parent, "--convert")
-    assert settings(old / "c/kiln.conf") == added
-    assert not any("bootstrap" in line or "save-to" in line for line in added)
+@pytest.mark.parametrize("change", ["--apply", "--renew", "--remove b", "--new-password app", "--add c -m 64"])
+def test_every_change_converts_first(old: Path, change: str) -> None:
+    output = init(old.parent, change)
+    assert output.startswith("Converted kiln-cluster") and "No machine needs" not in output
+    assert apply(old) == "No machine needs a change.\n"
+    if "--add" in change:
+        added = settings(old / "c/kiln.conf")
+        assert {"max-item-size = 4m", "memory-limit = 64"} < set(added) and "shop:" in (old / "c/users").read_text()
+        assert not any("bootstrap" in line or "save-to" in line or "conn-limit" in line for line in added)
+
+
+@pytest.mark.parametrize("commit", ["540e782", "8a689a2"])
+def test_the_directory_of_an_earlier_release_opens_whole(tmp_path: Path, commit: str) -> None:
+    """That release wrote it, with `kiln init cache1 cache2=10.0.0.2 10.0.0.3 --memory 512 --backup 'session:*'`."""
+    unpack(Path(__file__).with_name("data") / f"init-{commit}.tar.xz", tmp_path)
+    folder = tmp_path / "kiln-cluster"
+    files = [*folder.glob("*/kiln.conf"), folder / "app/near.conf"]
+    kept = {name: text for name, text in contents(folder).items() if name.endswith(("key", "pem", "password", "users"))}
+    before = [settings(file) for file in files]
+    apply(folder)
+    assert len(files) == 4 and [settings(file) for file in files] == before
+    assert kept.items() < contents(folder).items()
+    assert installed(init(tmp_path, "--add cache4")) == ["cache4"]
 
 
 @pytest.mark.parametrize(

@@ -25,7 +25,7 @@ struct ChangeOptions: ParsableArguments {
     @Flag(help: "Write a new certificate for each node.")
     var renew = false
 
-    @Flag(help: "Describe a directory of 0.4.0, with the edits in its folders.")
+    @Flag(help: "Convert a directory of an earlier release, as every other change does first.")
     var convert = false
 
     /// The given options; --add and --remove together replace a node, and count as one.
@@ -47,14 +47,28 @@ struct ChangeOptions: ParsableArguments {
         }
     }
 
-    /// Makes the change, and returns the instructions for it; `settings` are for the added nodes.
+    /// Makes the change, and reports the instructions for it; `settings` are for the added nodes.
+    ///
+    /// A conversion is reported at once, because it stands even if the change then fails.
     func run(
-        in directory: ClusterDirectory, adding nodes: [PlannedNode], with settings: [Setting]
+        in directory: ClusterDirectory, adding nodes: [PlannedNode], with settings: [Setting],
+        report: ([String]) throws -> Void
+    ) throws {
+        if directory.needsConversion {
+            try report(convertFolders(in: directory))
+            if convert || apply { return }
+            try report([""])
+        }
+        try report(change(directory, adding: nodes, with: settings))
+    }
+
+    private func change(
+        _ directory: ClusterDirectory, adding nodes: [PlannedNode], with settings: [Setting]
     ) throws -> [String] {
         let description = try directory.readDescription()
         let plan = try description.plan()
         if renew { return try renewCertificates(in: directory, plan) }
-        if convert { return try convertFolders(in: directory, plan) }
+        if convert { return ["\(directory.path) needs no conversion."] }
         let removed = try remove.map { try Self.node(named: $0, in: plan) }
         var next = plan
         // A new node may take a removed one's address. With its name it would count as a founder.
@@ -63,11 +77,7 @@ struct ChangeOptions: ParsableArguments {
         }
         next.nodes += nodes
         try next.validate()
-        guard directory.needsConversion else {
-            return try rewrite(directory, description, removing: removed, adding: nodes, settings)
-        }
-        guard add, removed.isEmpty else { throw InitError.notConverted(directory: directory.path) }
-        return try addUnconverted(nodes, settings, to: directory, description)
+        return try rewrite(directory, description, removing: removed, adding: nodes, settings)
     }
 
     private static func node(named name: String, in plan: ClusterPlan) throws -> PlannedNode {
@@ -97,23 +107,6 @@ struct ChangeOptions: ParsableArguments {
         return steps.afterApplying(changes) + (newPassword.map(NextSteps.afterNewPassword) ?? [])
     }
 
-    /// Adds nodes to a directory of 0.4.0, with the edits that its other nodes share.
-    private func addUnconverted(
-        _ nodes: [PlannedNode], _ settings: [Setting], to directory: ClusterDirectory,
-        _ original: ClusterDescription
-    ) throws -> [String] {
-        let conversion = try Conversion(directory, original.plan())
-        var (plan, description) = (conversion.plan, original)
-        for node in nodes {
-            plan.nodes.append(node)
-            plan.settings[.folder(node.name.text)] = settings
-            description.add(node, settings: [])
-        }
-        try directory.add(nodes, unconverted: plan, description)
-        return NextSteps(directory: directory, plan: plan)
-            .afterAdding(nodes, without: conversion.unevenOptions)
-    }
-
     private func renewCertificates(
         in directory: ClusterDirectory, _ plan: ClusterPlan
     ) throws -> [String] {
@@ -121,17 +114,11 @@ struct ChangeOptions: ParsableArguments {
             throw ValidationError("a cluster on a trusted network has no certificates to renew")
         }
         try directory.renew(plan)
-        let isConverted = !directory.needsConversion
-        return NextSteps(directory: directory, plan: plan, deletesFolders: isConverted)
-            .afterRenewing
+        return NextSteps(directory: directory, plan: plan).afterRenewing
     }
 
-    private func convertFolders(
-        in directory: ClusterDirectory, _ plan: ClusterPlan
-    ) throws -> [String] {
-        guard directory.needsConversion else { return ["\(directory.path) needs no conversion."] }
-        var conversion = try Conversion(directory, plan)
-        try conversion.adoptApplications()
+    private func convertFolders(in directory: ClusterDirectory) throws -> [String] {
+        let conversion = try Conversion(directory, directory.readDescription().plan())
         try conversion.plan.validate()
         let changes = try directory.convert(conversion)
         return NextSteps(directory: directory, plan: conversion.plan).afterConverting(changes)

@@ -36,7 +36,7 @@ struct ClusterDescription {
             lines += plan.listedAccounts.map { Setting("account", $0.text).text }
         }
         lines += [
-            "", "# Settings of kiln.conf(5) for all nodes. For others, begin the line with",
+            "", "# Settings of kiln.conf(5). For only some machines, begin the line with",
             "# `\(Self.nearScope):`, or with the name of a node or an account and a colon.",
         ]
         for scope in plan.scopes {

@@ -65,6 +65,7 @@ struct ClusterDirectory {
                 path: descriptionPath,
                 reason: "trusted-network cannot be changed; see docs/operating/securing.md")
         }
+        try plan.checkEffects(path: descriptionPath)
         var changes = Changes()
         try FileBatch.run { batch throws(InitError) in
             if isEdited { try batch.replace(description.file, in: adminPath) }
@@ -89,33 +90,6 @@ struct ClusterDirectory {
             changes = try rewrite(plan, record, accounts(of: plan), nil, &batch)
         }
         return changes
-    }
-
-    /// Adds nodes to a directory of 0.4.0 without touching its other folders.
-    func add(
-        _ nodes: [PlannedNode], unconverted plan: ClusterPlan, _ description: ClusterDescription
-    ) throws(InitError) {
-        let secrets = ClusterSecrets(folder: adminPath)
-        let contents = FolderContents(
-            plan: plan, founders: Founders(), secrets: secrets,
-            users: plan.isTrusted ? nil : try secrets.file(AccountsFile.fileName),
-            hasAdminPassword: knowsAdminPassword)
-        try FileBatch.run { batch throws(InitError) in
-            for node in nodes {
-                try batch.create(folder: folder(of: node), with: contents.folder(of: node).files)
-                if !plan.isTrusted { try addCertificate(for: node, plan, &batch) }
-            }
-            try batch.replace(description.file, in: adminPath)
-        }
-    }
-
-    /// True if admin.password can be read and matches its account, which 0.4.0 did not require.
-    private var knowsAdminPassword: Bool {
-        let path = "\(adminPath)/\(PlannedAccount.admin.passwordFile)"
-        guard let password = try? ClusterSecrets.lines(at: path).first,
-            let hashes = try? AccountsFile(path: usersPath).hashes[PlannedAccount.admin.name]
-        else { return false }
-        return hashes.contains { $0.matches(Array(password.utf8)) }
     }
 
     /// Adds a new certificate to each node's folder.

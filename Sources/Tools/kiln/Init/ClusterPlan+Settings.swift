@@ -31,7 +31,7 @@ extension ClusterPlan {
     /// Returns the settings of a node's kiln.conf.
     func settings(of node: PlannedNode, _ founders: Founders) -> [Setting] {
         let common = settings[.nodes, default: []].filter {
-            !Self.foundingOptions.contains($0.name)
+            !Self.foundingOptions.contains($0.name) && SettingUse($0.name) != .nearNodes
         }
         var all = derivedSettings(of: node).overridden(by: common)
         let isFoundedAgain = !clusterSettings.values(of: "bootstrap-expect").isEmpty
@@ -63,7 +63,8 @@ extension ClusterPlan {
                 Setting("tls-ca", "/etc/kiln/\(ScrapeConfiguration.authority)"),
             ]
         }
-        return all.overridden(by: settings[.nearNodes, default: []])
+        let common = settings[.nodes, default: []].filter { SettingUse($0.name).isSentToNearNodes }
+        return all.overridden(by: common).overridden(by: settings[.nearNodes, default: []])
             .overridden(by: settings[.folder(near.account.name), default: []])
     }
 
@@ -125,11 +126,17 @@ extension ClusterPlan {
             let usual = group.first { settings[.folder($0.0)] == nil }?.0
             for (folder, all) in group where folder == usual || settings[.folder(folder)] != nil {
                 let read = ServeSettings(arguments: all.arguments, environment: [:])
-                do { try ConfigCommand.Check.node(of: read).validate() } catch {
+                do { try Self.check(ConfigCommand.Check.node(of: read)) } catch {
                     let reason = ServeCommand.message(for: error)
                     throw .badFile(path: path, reason: "\(folder): \(reason)")
                 }
             }
         }
+    }
+
+    private static func check(_ node: NodeConfiguration) throws {
+        try node.validate()
+        guard let option = node.ignoredOptions.first else { return }
+        throw ValidationError("Kiln ignores \(option), so it would have no effect: delete it")
     }
 }

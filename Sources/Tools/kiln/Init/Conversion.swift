@@ -4,7 +4,7 @@ struct Conversion {
     private(set) var plan: ClusterPlan
     private(set) var founders = Founders()
 
-    /// Adds the settings of the nodes' folders to the plan of the directory's cluster.conf.
+    /// Adds the folders' settings and accounts to the plan of the directory's cluster.conf.
     init(_ directory: ClusterDirectory, _ plan: ClusterPlan) throws(InitError) {
         (self.directory, self.plan) = (directory, plan)
         let isPlain = plan.settings.allSatisfy { scope, settings in
@@ -14,8 +14,8 @@ struct Conversion {
         else {
             throw .badFile(
                 path: directory.descriptionPath,
-                reason: "admin/\(WriteRecord.fileName) is missing. In a directory of 0.4.0, add"
-                    + " settings and accounts to this file only after `kiln init --convert`")
+                reason: "admin/\(WriteRecord.fileName) is missing. If 0.4.0 wrote the directory,"
+                    + " add settings and accounts to this file only after `kiln init --convert`")
         }
         var found: [(node: PlannedNode, settings: [Setting])] = []
         for node in plan.nodes {
@@ -38,16 +38,11 @@ struct Conversion {
             let own = edits(in: settings, of: node)
             self.plan.settings[.folder(node.name.text)] = own.isEmpty ? nil : own
         }
-    }
-
-    /// The names of the settings that differ between the nodes.
-    var unevenOptions: [String] {
-        let own = plan.nodes.flatMap { plan.settings[.folder($0.name.text), default: []] }
-        return Set(own.map(\.name)).sorted()
+        try adoptApplications()
     }
 
     /// Adds the accounts and the near nodes' settings to the plan.
-    mutating func adoptApplications() throws(InitError) {
+    private mutating func adoptApplications() throws(InitError) {
         if !plan.isTrusted {
             plan.listedAccounts = try AccountsFile(path: directory.usersPath).accounts
         }

@@ -15,8 +15,6 @@ struct FolderContents {
     let secrets: ClusterSecrets
     /// The accounts file; nil on a trusted network.
     let users: NewFile?
-    /// False for a directory of 0.4.0 whose admin.password is missing or outdated.
-    var hasAdminPassword = true
 
     /// Returns all folders, with the administrator's first.
     func all() throws(InitError) -> [Folder] {
@@ -32,13 +30,13 @@ struct FolderContents {
     }
 
     /// Returns a node's folder.
-    func folder(of node: PlannedNode) throws(InitError) -> Folder {
+    private func folder(of node: PlannedNode) throws(InitError) -> Folder {
         var files = [Self.file("kiln.conf", plan.settings(of: node, founders))]
         files.append(try secrets.file("cluster.key"))
         if let users {
             files.append(users)
             files.append(try secrets.file("ca.pem"))
-            if hasAdminPassword {
+            if secrets.has(PlannedAccount.admin.passwordFile) {
                 files.append(try secrets.file(PlannedAccount.admin.passwordFile))
             }
         }

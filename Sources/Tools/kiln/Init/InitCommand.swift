@@ -99,20 +99,20 @@ struct InitCommand: ParsableCommand {
     }
 
     func run() throws {
-        let lines: [String]
         do {
             let machines = try nodes.map { try PlannedNode($0) }
             let limit = try memory.map { [try ClusterPlan.memoryLimit($0)] } ?? []
-            lines =
-                try change.name == nil
-                ? createCluster(of: machines, limit)
-                : change.run(in: output, adding: machines, with: limit)
+            guard change.name != nil else { return try report(createCluster(of: machines, limit)) }
+            try change.run(in: output, adding: machines, with: limit, report: report)
         } catch let error as InvalidValue {
             throw ValidationError(error.reason)
         } catch let error as InitError {
             printError("kiln: \(error)")
             throw ExitCode(error.exitCode)
         }
+    }
+
+    private func report(_ lines: [String]) throws {
         try reporting { () throws(ConsoleError) in
             try Terminal.write(lines.joined(separator: "\n") + "\n")
         }

@@ -10,7 +10,6 @@ enum InitError: Error, Equatable {
     case openSSL(reason: String)
     /// Files have edits that would be lost; each message says what to do about one.
     case editedByHand([String])
-    case notConverted(directory: String)
     case hasTwoPasswords(account: String)
     case hasOnePassword(account: String)
 
@@ -23,7 +22,7 @@ enum InitError: Error, Equatable {
     /// The command's exit code: 78 if the cluster's directory is invalid, otherwise 1.
     var exitCode: Int32 {
         switch self {
-        case .noCluster, .badFile, .editedByHand, .notConverted: 78
+        case .noCluster, .badFile, .editedByHand: 78
         case .exists, .cannotWrite, .openSSL, .hasTwoPasswords, .hasOnePassword: 1
         }
     }
@@ -46,8 +45,6 @@ extension InitError: CustomStringConvertible {
             "nothing was written.\n"
                 + edits.flatMap { $0.split(separator: "\n") }.map { printable(String($0)) }
                 .joined(separator: "\n")
-        case .notConverted(let directory):
-            "\(printable(directory)) is from 0.4.0: run `kiln init --convert` first"
         case .hasTwoPasswords(let account):
             "\(account) already has two passwords: finish that change with --drop-old-password"
         case .hasOnePassword(let account): "\(account) has no old password"

@@ -5,8 +5,6 @@ import Placement
 struct NextSteps {
     let directory: ClusterDirectory
     let plan: ClusterPlan
-    /// False if the folders' scripts may be those of 0.4.0, which cannot delete their folder.
-    var deletesFolders = true
     /// The folders whose scripts need `--replace`.
     var replacing: Set<String> = []
 
@@ -19,17 +17,6 @@ struct NextSteps {
             ],
             starting(plan.nodes), connecting, plan.isMonitored ? monitoring : [], checking,
             notes(hasDefaultBackups: hasDefaultBackups),
-        ])
-    }
-
-    /// Returns the instructions for nodes that were added to a directory of 0.4.0.
-    func afterAdding(_ nodes: [PlannedNode], without options: [String]) -> [String] {
-        let uneven = [
-            "These settings differ between the other nodes, and were not copied: "
-                + options.joined(separator: ", ")
-        ]
-        return Self.paragraphs([
-            starting(nodes) + listing(nodes), options.isEmpty ? [] : uneven, checking,
         ])
     }
 
@@ -79,6 +66,7 @@ struct NextSteps {
     /// Returns the report of a conversion, with the instructions that follow it.
     func afterConverting(_ changes: ClusterDirectory.Changes) -> [String] {
         let head = [
+            "Converted \(directory.path), which an earlier release wrote.",
             "\(directory.descriptionPath) now has the folders' settings and accounts.",
             "From now on, edit only that file and run `kiln init --apply`. The lists of nodes in",
             "`join` and `servers` follow it. The previous files are in \(directory.atticPath).",
@@ -161,7 +149,7 @@ struct NextSteps {
             "scp -r \(Self.quoted("\(directory.path)/\(folder)")) \(Self.quoted("\(bracketed):"))"
         var script = ["\(folder)/install"]
         if replacing.contains(folder) { script.append("--replace") }
-        script += (deletesFolders ? ["--delete-folder"] : []) + words
+        script += ["--delete-folder"] + words
         return "  \(copy) && ssh -t \(host) sudo \(script.joined(separator: " "))"
     }
 
