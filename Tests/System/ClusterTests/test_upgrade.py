@@ -17,7 +17,7 @@ import pytest
 from bench import end_of, start, wait_for_reads
 from blackbox.cluster import Cluster, Node, run_kiln
 from blackbox.faults import add
-from blackbox.guests import Guest, key_of_each_owner, store
+from blackbox.guests import PATIENCE_SECONDS, Guest, key_of_each_owner, store
 from blackbox.region import Client
 from blackbox.restarting import refusal, restart
 from blackbox.servers import kiln_binary
@@ -27,7 +27,6 @@ from blackbox.waiting import wait_until
 from test_backups import SESSIONS, assert_no_increment_lost, counting, fill, missing, protect
 from test_discovery import listing
 from test_interruptions import Visitors
-from test_near_region import await_copy
 
 KEYS = [f"kept-{number}" for number in range(2_000)]
 VISITS = [b"session:visit:%d" % number for number in range(24)]
@@ -100,17 +99,26 @@ def test_an_upgrade_node_by_node_under_load_loses_nothing(
         assert int(newest) >= former > 0
 
 
-def assert_coherent(path: Path, writer: Node, cluster: Cluster, stage: str) -> None:
+def assert_coherent(path: Path, writer: Node, cluster: Cluster) -> None:
     """Checks that writes and a flush end the copies which a near node has from each owner."""
-    prefix = f"session:{stage}:"
+    # The keys are new each time, because an owner stops copying one that is written as often as it is read.
+    prefix = f"session:copied:{time.monotonic_ns()}:"
     keys = key_of_each_owner(cluster, prefix)
     with Client(path) as client, closing(client.region()) as region:
+
+        def await_copy(key: str, value: bytes) -> None:
+            def is_copied() -> bool:
+                assert client.get(key) == b"VALUE %b 0 3\r\n%b\r\nEND\r\n" % (key.encode(), value)
+                return (found := region.get(key)) is not None and found.value == value
+
+            wait_until(is_copied, lambda: f"a copy: {writer.why(key)['near']}, {findings(writer)}", PATIENCE_SECONDS)
+
         for key in keys:
             store(writer, key, b"old")
-            await_copy(client, region, key, b"old")
+            await_copy(key, b"old")
             store(writer, key, b"new")
-            assert region.get(key) is None and b"old" not in client.get(key), key
-            await_copy(client, region, key, b"new")
+            assert region.get(key) is None, key
+            await_copy(key, b"new")
         writer.verb(f"flush {prefix}*")
         for key in keys:
             assert region.get(key) is None and client.get(key) == b"END\r\n", key
@@ -121,13 +129,14 @@ def test_a_cluster_from_kiln_init_is_upgraded_in_place_under_load(recommended, m
     ours = kiln_binary().resolve()
     monkeypatch.setenv("KILN_BINARY", os.environ.get("KILN_FORMER_BINARY", str(ours)))
     with recommended(backups=["session:*", "rate:*"]) as cluster:
-        first, last = near_nodes = [cluster.add_near_node() for _ in range(2)]
+        first, last = cluster.add_near_node(), cluster.add_near_node()
+        pairs = [(first, last), (last, first)]
         monkeypatch.undo()
         fill(last, SESSIONS)
         # The applications' connections stay open throughout. Each machine reads what the other writes.
         with ExitStack() as stack:
             counters, crowds = [], []
-            for number, (near, other) in enumerate([(first, last), (last, first)]):
+            for number, (near, other) in enumerate(pairs):
                 counters.append(stack.enter_context(counting(near, [b"rate:%d:%d" % (number, n) for n in range(3)])))
                 crowds.append(stack.enter_context(Visitors(near, VISITS[number::2], [other] * 4).browsing(clients=2)))
             for service in (first, *cluster.nodes, last):
@@ -138,10 +147,10 @@ def test_a_cluster_from_kiln_init_is_upgraded_in_place_under_load(recommended, m
                 assert Path(f"/proc/{service.process.pid}/exe").readlink() == ours
                 cluster.await_ring(3)
                 cluster.await_backups()
-                for near, visitors in zip(near_nodes, crowds, strict=True):
+                for (near, other), visitors in zip(pairs, crowds, strict=True):
                     visitors.await_calls()
                     assert missing(near, SESSIONS) == [], f"after {name}"
-                    assert_coherent(near.path, cluster.nodes[0], cluster, f"{name}:{near.machine.root.name}")
+                    assert_coherent(near.path, other, cluster)
         for replies, visitors in zip(counters, crowds, strict=True):
             assert_no_increment_lost(replies, unknown_limit=0)
             assert (visitors.stale, visitors.errors()) == ([], [])
@@ -200,7 +209,7 @@ def test_near_members_become_clients_and_are_told_how(monkeypatch: pytest.Monkey
 
         def assert_all_serve(stage: str) -> None:
             for near in (early, late):
-                assert_coherent(near.path, owner, cluster, f"{stage}:{near.name}")
+                assert_coherent(near.path, owner, cluster)
                 assert missing(near, SESSIONS) == [], stage
 
         as_member, disk = f"join = {owner.peer}\ncluster-key-file = {key}\n", ("--data-dir", tmp_path / "votes")
