@@ -15,7 +15,7 @@ from pathlib import Path
 import pytest
 
 from bench import end_of, start, wait_for_reads
-from blackbox.cluster import Cluster, Node, run_kiln
+from blackbox.cluster import PATIENT, Cluster, Node, run_kiln
 from blackbox.faults import add
 from blackbox.guests import PATIENCE_SECONDS, Guest, key_of_each_owner, store
 from blackbox.region import Client
@@ -193,7 +193,7 @@ def test_near_members_become_clients_and_are_told_how(monkeypatch: pytest.Monkey
     key.touch(0o600)
     key.write_text(os.urandom(32).hex())
     step = "replace join with servers"
-    with Cluster([1, 1], "--cluster-key-file", str(key), "--backup", "session:*") as cluster, ExitStack() as stack:
+    with Cluster([1, 1], *PATIENT, "--cluster-key-file", str(key), "--backup", "session:*") as cluster, ExitStack() as stack:
         owner = cluster.nodes[0]
 
         def start_near(name: str, settings: str, *flags: str | Path) -> Guest:
