@@ -11,12 +11,15 @@ sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
 sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "Tests/Support"))
 from blackbox.certificates import Authority, tls_options
 from blackbox.servers import Server
+from common.costs import bench
 from common.page import show_table
 from common.pairs import Side, compare
 from common.report import arguments
 from common.targets import at_most, conclude
 
 KEYS = "--key-count 100000 --value-size 100"
+#: Debian's memcached stops answering the large batches of `--load` over TLS.
+STORE = f"{KEYS} --requests 100000 --keys sequential --clients 1 --pipeline 16 --ratio 1:0 --warmup 0"
 LOAD = f"{KEYS} --clients 50 --pipeline 16 --ratio 1:9"
 #: The highest ratios that meet the targets. Kiln's plain requests cost so little that a record's fixed price shows.
 LIMITS = {"Kiln, plain": 2.2, "memcached -Z": 1.0}
@@ -35,7 +38,7 @@ def main() -> None:
             context = authority.context() if is_encrypted else None
             server = stack.enter_context(Server(kind, "-t", "1", *(flags if context else ()), context=context))
             side = Side([server.name], [server.process.pid], flags=trust if context else ())
-            side.store(KEYS)
+            bench(server.name, [*STORE.split(), *side.flags])
             side.pin()
             return side
 
