@@ -36,10 +36,14 @@ static inline int kiln_epoll_modify(int epoll, int descriptor, uint32_t events, 
 static inline uint64_t kiln_epoll_data(const struct epoll_event *event) { return event->data.u64; }
 static inline uint32_t kiln_epoll_events(const struct epoll_event *event) { return event->events; }
 
-/// epoll_pwait2 (Linux 5.11) without a signal mask. glibc has it only from 2.35, and RHEL 9 has 2.34.
+/// epoll_wait with a timeout in nanoseconds. epoll_pwait2 would need Linux 5.11, so ppoll waits on the epoll descriptor.
 static inline int kiln_epoll_wait_precisely(int epoll, struct epoll_event *events, int limit, long nanoseconds) {
+    if (nanoseconds % 1000000 == 0) return epoll_wait(epoll, events, limit, (int)(nanoseconds / 1000000));
+    // <poll.h> would move `struct pollfd` from Glibc to this module.
+    struct { int descriptor; short events, returned; } wanted = {epoll, EPOLLIN, 0};
     long time[2] = {nanoseconds / 1000000000, nanoseconds % 1000000000};
-    return (int)syscall(441 /* SYS_epoll_pwait2, on all processors */, epoll, events, limit, time, NULL, 0L);
+    int ready = (int)syscall(SYS_ppoll, &wanted, 1L, time, NULL, 0L);
+    return ready > 0 ? epoll_wait(epoll, events, limit, 0) : ready;
 }
 
 // glibc declares these two only under _GNU_SOURCE, which would change types that Swift's Glibc module has already

@@ -105,7 +105,7 @@ import Testing
     }
 
     @Test func hgrmIsHdrHistogramsFormat() {
-        let texts = BenchHGRM(report: SampleReports.closedLoop()).texts
+        let texts = SampleReports.closedLoop().distributions
         #expect(texts.map(\.name) == ["get", "set"])
         #expect(
             texts[0].text == """
@@ -139,7 +139,7 @@ import Testing
     }
 
     @Test func hgrmOfAnOpenLoopHasBothLatencies() {
-        let names = BenchHGRM(report: SampleReports.openLoop()).texts.map(\.name)
+        let names = SampleReports.openLoop().distributions.map(\.name)
         #expect(names == ["get", "get-from-send", "set", "set-from-send"])
     }
 

@@ -120,7 +120,7 @@ import Testing
         report.runs = []
         #expect(BenchTable(report: report).text(styled: true) == "nothing was measured\n")
         #expect(BenchHTML(report: report).text.contains("Nothing was measured."))
-        #expect(BenchHGRM(report: report).texts.isEmpty)
+        #expect(report.distributions.isEmpty)
     }
 
     @Test func whatServersSayCannotMoveTheCursor() {

@@ -55,7 +55,6 @@ import Testing
         #expect(steps.prefix(6).map(\.percentile) == [0, 10, 20, 30, 40, 50])
         #expect(steps[6].percentile == 55)
         #expect(steps.last?.percentile == 100)
-        #expect(steps.last?.countSoFar == 100_000)
         #expect(zip(steps, steps.dropFirst()).allSatisfy { $0.nanoseconds <= $1.nanoseconds })
     }
 }

@@ -19,7 +19,21 @@ extension BenchReport: BenchResult {
     }
 
     /// A named latency distribution in HdrHistogram's format for each kind of operation.
-    public var distributions: [(name: String, text: String)] { BenchHGRM(report: self).texts }
+    ///
+    /// An open-loop run adds entries such as `get-from-send`. These measure latency from the actual
+    /// send time instead of the scheduled time.
+    public var distributions: [(name: String, text: String)] {
+        guard let run = detailedRun?.run else { return [] }
+        var texts: [(name: String, text: String)] = []
+        for operation in run.operations where operation.latency.count > 0 {
+            let name = operation.kind.name
+            texts.append((name, operation.latency.percentileDistribution))
+            if run.intendedRate != nil {
+                texts.append(("\(name)-from-send", operation.serviceTime.percentileDistribution))
+            }
+        }
+        return texts
+    }
 
     /// The report as an HTML page with plots.
     public var html: String { BenchHTML(report: self).text }

@@ -103,8 +103,7 @@ extension LoadWorker {
 
     /// Waits for answers for at most `limit` nanoseconds, and handles them.
     private mutating func wait(atMost limit: Int64) throws(LoadError) {
-        let count = PreciseWait.wait(
-            epoll, events, limit: Int32(Self.eventLimit), nanoseconds: limit)
+        let count = kiln_epoll_wait_precisely(epoll, events, Int32(Self.eventLimit), Int(limit))
         guard count >= 0 else {
             if errno == EINTR { return }
             throw .system(call: "epoll_wait", reason: systemText(errno))

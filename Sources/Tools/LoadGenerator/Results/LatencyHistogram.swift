@@ -85,8 +85,6 @@ extension LatencyHistogram {
         public var percentile: Double
         /// The latency at this percentile, in nanoseconds.
         public var nanoseconds: UInt64
-        /// The number of recorded latencies at or below ``nanoseconds``.
-        public var countSoFar: UInt64
     }
 
     /// Returns points of the cumulative distribution, spaced more closely towards the 100th
@@ -99,8 +97,7 @@ extension LatencyHistogram {
         return counts.percentiles(ticksPerHalfDistance: ticks).map { value in
             Step(
                 percentile: value.percentileLevelIteratedTo,
-                nanoseconds: min(value.value, longestNanoseconds),
-                countSoFar: value.totalCountToThisValue)
+                nanoseconds: min(value.value, longestNanoseconds))
         }
     }
 
@@ -118,18 +115,12 @@ extension LatencyHistogram {
         }
     }
 
-    /// The standard deviation in nanoseconds; 0 if the histogram is empty.
-    public var deviationNanoseconds: Double { count == 0 ? 0 : counts.stdDeviation }
-}
-
-extension LatencyHistogram {
-    /// The number of buckets, and of sub-buckets per bucket, in the underlying HdrHistogram.
-    public var shape: (buckets: Int, subBuckets: Int) {
-        // Three significant digits need 2,000 sub-buckets, which rounds up to 2,048. Each bucket
-        // covers twice the range of the previous one (HdrHistogram, "How it works").
-        let subBuckets = 2_048
-        var buckets = 1
-        while UInt64(subBuckets) << (buckets - 1) <= Self.highestNanoseconds { buckets += 1 }
-        return (buckets, subBuckets)
+    /// The distribution in milliseconds, in HdrHistogram's `.hgrm` format.
+    ///
+    /// The library prints counts with 32 bits, so they are right up to 2.1 billion requests.
+    public var percentileDistribution: String {
+        var text = ""
+        counts.outputPercentileDistribution(to: &text, outputValueUnitScalingRatio: 1e6)
+        return text
     }
 }
