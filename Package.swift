@@ -102,6 +102,7 @@ let package = Package(
             providers: [.apt(["libssl-dev"])]),
         // Rank 1
         module("Core/Primitives", ["CXXHash", "CIntrinsics"]),
+        module("Tools/Platform"),
         // Rank 2
         module("Core/MemcacheProtocol", ["Primitives", "CIntrinsics"]),
         module("Core/Storage", ["Primitives", "CIntrinsics"]),
@@ -111,7 +112,7 @@ let package = Package(
         module("Core/Coherence", ["Primitives", "CIntrinsics", "CNear"]),
         module("Core/Raft", ["Primitives"]),
         module("Core/NearRegion", ["Primitives", "CNear"]),
-        module("Tools/TextFiles"),
+        module("Tools/TextFiles", ["Platform"]),
         module("Core/Handover", ["Primitives"]),
         module("Tools/MigrationRules", ["Primitives"]),
         // Rank 3
@@ -135,16 +136,19 @@ let package = Package(
         module(
             "Node/NodeTransport",
             [
-                "Primitives", "Storage", "Placement", "SWIM", "Raft", "Coherence", "ControlPlane",
+                "Platform", "Primitives", "Storage", "Placement", "SWIM", "Raft", "Coherence",
+                "ControlPlane",
                 "MemcacheProtocol", "Routing", "TLS", "TextFiles", "Handover", "CLinux", "COpenSSL",
                 logging,
             ], settings: optimisedUnlessQuick + switched),
-        module("Tools/ToolClient", ["Primitives", "MemcacheProtocol", "TLS", "CLinux"]),
+        module(
+            "Tools/ToolClient", ["Platform", "Primitives", "MemcacheProtocol", "TLS", "CLinux"]),
         // Rank 6
         module(
             "Tools/LoadGenerator",
             [
-                "ToolClient", "Primitives", "MemcacheProtocol", "Placement", "TLS", "TextFiles",
+                "ToolClient", "Platform", "Primitives", "MemcacheProtocol", "Placement", "TLS",
+                "TextFiles",
                 "CLinux",
                 "CIntrinsics", "CNearClient",
                 .product(name: "DequeModule", package: "swift-collections"),
@@ -153,13 +157,14 @@ let package = Package(
         module(
             "Node/NodeControl",
             [
-                "Primitives", "MemcacheProtocol", "Storage", "HotKeys", "Placement", "SWIM", "Raft",
+                "Platform", "Primitives", "MemcacheProtocol", "Storage", "HotKeys", "Placement",
+                "SWIM", "Raft",
                 "Coherence", "ControlPlane", "ClientLearning", "Routing", "TLS", "NodeTransport",
                 "CLinux", logging,
             ], settings: optimisedUnlessQuick + switched),
         module(
             "Node/NodeMemory",
-            ["Primitives", "Storage", "NearRegion", "NodeTransport", "CLinux", logging]),
+            ["Platform", "Primitives", "Storage", "NearRegion", "NodeTransport", "CLinux", logging]),
         module(
             "Node/NodeViews",
             [
@@ -171,13 +176,15 @@ let package = Package(
         module(
             "Tools/Console",
             [
-                "ToolClient", "LoadGenerator", "Primitives", "HotKeys", "TLS", "TextFiles",
+                "ToolClient", "LoadGenerator", "Platform", "Primitives", "HotKeys", "TLS",
+                "TextFiles",
                 "CLinux",
             ], settings: unoptimised),
         module(
             "Node/CacheNode",
             [
-                "Primitives", "MemcacheProtocol", "Storage", "HotKeys", "Placement", "Raft",
+                "Platform", "Primitives", "MemcacheProtocol", "Storage", "HotKeys", "Placement",
+                "Raft",
                 "Coherence", "NearRegion", "DataPlane", "ControlPlane", "Routing", "TLS",
                 "TextFiles", "NodeTransport", "NodeControl", "NodeMemory", "NodeViews", "CLinux",
                 "COpenSSL", "CIntrinsics", "Handover", "ClientLearning", logging,
@@ -185,7 +192,10 @@ let package = Package(
         // Rank 8
         module(
             "Tools/Migration",
-            ["MigrationRules", "Primitives", "MemcacheProtocol", "ToolClient", "Console"]),
+            [
+                "MigrationRules", "Platform", "Primitives", "MemcacheProtocol", "ToolClient",
+                "Console",
+            ]),
         .target(
             name: "Admin",
             dependencies: [
@@ -207,7 +217,7 @@ let package = Package(
             dependencies: [
                 "Admin", "CacheNode", "NodeControl", "NodeTransport", "NodeViews", "LoadGenerator",
                 "Console", "HotKeys", "Placement", "Routing", "TLS", "TextFiles", "CLinux",
-                "Migration", "Primitives", "ToolClient", "COpenSSL", argumentParser,
+                "Migration", "Platform", "Primitives", "ToolClient", "COpenSSL", argumentParser,
                 logging,
             ], path: "Sources/Tools/kiln", swiftSettings: strict + unoptimised),
         // Benchmarks
@@ -221,6 +231,7 @@ let package = Package(
         // Tests
         tests("PrimitivesTests", ["Primitives"]),
         tests("HandoverTests", ["Handover", "Primitives", "SchemaChecks"]),
+        tests("PlatformTests", ["Platform"]),
         tests("TextFilesTests", ["TextFiles"]),
         tests("MemcacheProtocolTests", ["MemcacheProtocol", "Primitives"]),
         tests("StorageTests", ["Storage", "Primitives", "TestScripts"]),

@@ -32,7 +32,7 @@ func fuzzAccountList(_ start: UnsafePointer<UInt8>, _ count: Int) -> CInt {
         }
     }
     for line in lines.prefix(8) where line.trimmed.first != UInt8(ascii: "#") {
-        let text = line.bytes.drop { $0 == UInt8(ascii: " ") || $0 == 0x09 }
+        let text = line.bytes[line.trimmed.startIndex...]
         guard let colon = text.firstIndex(of: UInt8(ascii: ":")) else { continue }
         let (name, password) = (Array(text[..<colon]), Array(text[(colon + 1)...]))
         let claim = String(decoding: TextFile.trimmed(password[...]), as: UTF8.self)

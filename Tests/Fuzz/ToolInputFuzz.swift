@@ -12,7 +12,7 @@ import ToolClient
 /// Called by libFuzzer; the input is read both as a trace and as lines from a server.
 func fuzzToolInput(_ start: UnsafePointer<UInt8>, _ count: Int) -> CInt {
     let bytes = Array(UnsafeBufferPointer(start: start, count: count))
-    if let file = try? TextFile(bytes) { checkTrace(Array(file.lines)) }
+    checkTrace(Array(TextFile.Lines(bytes)))
     // Copy each line, so that the sanitizer detects a read past its end.
     for line in bytes.split(separator: 10) { Array(line).withUnsafeBytes(checkServerLine) }
     return 0

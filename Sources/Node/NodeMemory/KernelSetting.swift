@@ -1,5 +1,5 @@
 // The kernel's settings that decide how a node's memory behaves.
-internal import Glibc
+internal import Platform
 
 /// Reads settings from /proc and /sys.
 enum KernelSetting {
@@ -17,12 +17,6 @@ enum KernelSetting {
 
     /// Returns the words of a short file; none if it cannot be read.
     private static func words(in path: String) -> [Substring] {
-        let descriptor = open(path, O_RDONLY | O_CLOEXEC)
-        guard descriptor >= 0 else { return [] }
-        defer { close(descriptor) }
-        var bytes = [UInt8](repeating: 0, count: 128)
-        let count = read(descriptor, &bytes, bytes.count)
-        return String(decoding: bytes.prefix(max(0, count)), as: UTF8.self)
-            .split { $0 == " " || $0 == "\n" }
+        readSmallFile(path)?.split { $0 == " " || $0 == "\n" } ?? []
     }
 }

@@ -2,6 +2,7 @@
 internal import Glibc
 package import Logging
 package import NodeTransport
+internal import Platform
 package import Primitives
 package import Storage
 
@@ -45,7 +46,7 @@ extension MemoryFile {
                 throw .system("can't be replaced", code: errno)
             }
             if !SavedFile.synchronizeFolder(of: path) {
-                logger.warning("\(path) may not survive a power loss (\(NodeError.text(errno)))")
+                logger.warning("\(path) may not survive a power loss (\(systemText(errno)))")
             }
         } catch {
             SavedItems.discard(temporary, logger)

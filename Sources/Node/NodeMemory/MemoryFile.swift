@@ -3,6 +3,7 @@ internal import CLinux
 internal import Glibc
 package import Logging
 package import NodeTransport
+internal import Platform
 internal import Primitives
 package import Storage
 internal import Synchronization
@@ -24,7 +25,7 @@ package final class MemoryFile: Sendable {
 
         var reason: String {
             switch self {
-            case .system(let what, let code): "\(what) (\(String(cString: strerror(code))))"
+            case .system(let what, let code): "\(what) (\(systemText(code)))"
             case .noManager: "this process was not started by systemd"
             case .noFile: "it is not a regular file"
             case .foreign: "it was not written by Kiln and is left unchanged"
@@ -425,7 +426,7 @@ package final class MemoryFile: Sendable {
         let place = descriptor == nil ? "memory" : "parts of \(path)"
         logger.warning(
             """
-            cannot free \(place) (\(NodeError.text(code))): with values of very different sizes, \
+            cannot free \(place) (\(systemText(code))): with values of very different sizes, \
             the items may take up to \(MemoryShape.slotFactor) times the memory limit
             """)
     }

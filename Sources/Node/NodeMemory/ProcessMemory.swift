@@ -1,6 +1,7 @@
 // Returns the memory that a node's process no longer uses to the system.
 internal import CLinux
 internal import Glibc
+internal import Platform
 internal import Synchronization
 
 /// Keeps the process's resident memory close to the memory limit.
@@ -61,12 +62,8 @@ package struct ProcessMemory {
 
     /// True if a debugger is attached to the process.
     private static var isDebugged: Bool {
-        let descriptor = open("/proc/self/status", O_RDONLY | O_CLOEXEC)
-        guard descriptor >= 0 else { return false }
-        defer { close(descriptor) }
-        var bytes = [UInt8](repeating: 0, count: 512)
-        let count = read(descriptor, &bytes, bytes.count)
-        return bytes.prefix(max(0, count)).split(separator: UInt8(ascii: "\n")).contains {
+        let status = readSmallFile("/proc/self/status") ?? ""
+        return status.utf8.split(separator: UInt8(ascii: "\n")).contains {
             $0.starts(with: "TracerPid:".utf8) && !$0.elementsEqual("TracerPid:\t0".utf8)
         }
     }

@@ -6,6 +6,7 @@ internal import CLinux
 internal import Glibc
 internal import Logging
 internal import NodeTransport
+internal import Platform
 internal import Storage
 internal import Synchronization
 
@@ -126,7 +127,7 @@ package final class SaveLock: Sendable {
     private func write(_ record: Record) {
         let descriptor = descriptor.load(ordering: .relaxed)
         let code = withUnsafeBytes(of: record) { SavedFile.write(descriptor, $0, at: 0) }
-        if code != 0 { logger.warning("\(path) can't be written (\(NodeError.text(code)))") }
+        if code != 0 { logger.warning("\(path) can't be written (\(systemText(code)))") }
     }
 
     /// Removes the lock file and releases the lock.
@@ -136,7 +137,7 @@ package final class SaveLock: Sendable {
         // Sync the removal: a lock file that reappeared after a power loss would make the saved
         // items look stale.
         if unlink(path) != 0 || !SavedFile.synchronizeFolder(of: path), errno != ENOENT {
-            logger.warning("\(path) can't be removed (\(NodeError.text(errno))): delete it")
+            logger.warning("\(path) can't be removed (\(systemText(errno))): delete it")
         }
         close(open)
     }

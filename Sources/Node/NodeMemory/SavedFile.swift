@@ -7,6 +7,7 @@
 internal import CLinux
 internal import Glibc
 internal import NodeTransport
+internal import Platform
 internal import Primitives
 package import Storage
 
@@ -25,7 +26,7 @@ package struct SavedFile {
         /// The reason, worded to follow the file's path in a log line.
         package var reason: String {
             switch self {
-            case .system(let what, let code): "\(what) (\(NodeError.text(code)))"
+            case .system(let what, let code): "\(what) (\(systemText(code)))"
             case .refused(let refusal): refusal.reason
             }
         }

@@ -3,6 +3,7 @@ internal import CLinux
 internal import Glibc
 internal import Logging
 internal import NodeTransport
+internal import Platform
 package import Storage
 internal import Synchronization
 
@@ -348,7 +349,7 @@ package final class SharedPool: Sendable {
             : "the node keeps asking for them"
         file.logger.notice(
             """
-            the items get no huge pages (\(NodeError.text(refusal))), which makes requests \
+            the items get no huge pages (\(systemText(refusal))), which makes requests \
             slower: \(remedy)
             """)
     }

@@ -1,6 +1,7 @@
 // The only place that reads the system's clocks.
 internal import CLinux
 internal import Glibc
+internal import Platform
 package import Primitives
 package import Storage
 
@@ -71,11 +72,8 @@ package struct NodeClock: Sendable {
 
     /// A hash of the kernel's boot ID, or 0 if that can't be read.
     private static let machineBootID: UInt64 = {
-        guard let file = fopen("/proc/sys/kernel/random/boot_id", "r") else { return 0 }
-        defer { fclose(file) }
-        var text = [UInt8](repeating: 0, count: 36)
-        let count = fread(&text, 1, text.count, file)
-        return count == text.count ? KeyHash(of: text.span.bytes).value : 0
+        let text = Array((readSmallFile("/proc/sys/kernel/random/boot_id") ?? "").utf8.prefix(36))
+        return text.count == 36 ? KeyHash(of: text.span.bytes).value : 0
     }()
 
     /// The machine's boot ID, uptime and date, used to validate items kept across a restart.

@@ -1,5 +1,6 @@
 public import ControlPlane
 import Glibc
+import Platform
 public import Raft
 public import TLS
 
@@ -119,7 +120,7 @@ extension NodeError {
     /// The system's error text for an address that could not be resolved or opened.
     package var reason: String {
         switch self {
-        case .cannotListen(_, let code): Self.text(code)
+        case .cannotListen(_, let code): systemText(code)
         case .unknownAddress(_, let code): String(cString: gai_strerror(code))
         default: description
         }
@@ -148,10 +149,10 @@ extension NodeError: CustomStringConvertible {
             "cannot use the listen address \(address) (\(reason)): set -l to an address of this"
                 + " machine"
         case .cannotListen(let path, let code) where path.hasPrefix("/"):
-            "cannot open the socket \(path) (\(Self.text(code))): set -s to a path in an existing"
+            "cannot open the socket \(path) (\(systemText(code))): set -s to a path in an existing"
                 + " directory that this user can write to"
         case .cannotListen(let address, let code):
-            "cannot listen on \(address) (\(Self.text(code))): choose another port with -p or"
+            "cannot listen on \(address) (\(systemText(code))): choose another port with -p or"
                 + " another address with -l, or stop the program that is using it"
         case .cannotListenForHTTP(let address, let cause):
             "cannot serve the admin pages on \(address) (\(cause.reason)): set --http-listen to"
@@ -161,9 +162,9 @@ extension NodeError: CustomStringConvertible {
         case .unknownUser(let name):
             "there is no user \(name) on this machine: set -u to the name of an existing user"
         case .cannotBecomeUser(let name, let code):
-            "cannot become user \(name) (\(Self.text(code))): start as root, or leave out -u"
+            "cannot become user \(name) (\(systemText(code))): start as root, or leave out -u"
         case .cannotWrite(let path, let code):
-            "cannot write \(path) (\(Self.text(code))): choose a path that this user can write to"
+            "cannot write \(path) (\(systemText(code))): choose a path that this user can write to"
         case .tooFewDescriptors(let needed, let allowed):
             "the connection limit needs \(needed) open files, but this process is limited to"
                 + " \(allowed): raise `ulimit -n` or lower -c"
@@ -171,7 +172,7 @@ extension NodeError: CustomStringConvertible {
             "cannot reserve \(bytes) bytes of address space: lower -m, or raise `ulimit -v`"
         case .cannotShareMemory(let bytes, let code):
             "cannot allocate \(bytes >> 20) MiB of shared memory for near clients"
-                + " (\(Self.text(code))): lower --near-memory, or give the node more memory; Linux"
+                + " (\(systemText(code))): lower --near-memory, or give the node more memory; Linux"
                 + " 5.1 or later is required"
         case .damagedLog(let path, let error):
             "\(path): \(error)"
@@ -179,8 +180,9 @@ extension NodeError: CustomStringConvertible {
             "\(path) is missing from the consensus log, so this node's votes and log entries are"
                 + " unknown: restore the file, or \(RaftError.remedy)"
         case .logFileFailed(let call, let path, let code):
-            "\(call) of \(path) failed (\(Self.text(code))); the node is stopping because the state"
-                + " on disk is unknown: check the disk and its permissions, then restart the node"
+            "\(call) of \(path) failed (\(systemText(code))); the node is stopping because the"
+                + " state on disk is unknown: check the disk and its permissions, then restart"
+                + " the node"
         case .badKeyFile(let path, let reason):
             "--cluster-key-file \(path): \(reason)"
         case .cannotAdvertise(let host):
@@ -254,13 +256,9 @@ extension NodeError: CustomStringConvertible {
         case .badAuthFile(let path, let line, let reason):
             "--auth-file \(path)\(line > 0 ? ", line \(line)" : ""): \(reason)"
         case .system(let call, let code):
-            "\(call) failed (\(Self.text(code))): the system is out of a resource that the node"
+            "\(call) failed (\(systemText(code))): the system is out of a resource that the node"
                 + " needs; free some and restart the node"
         }
-    }
-
-    package static func text(_ code: Int32) -> String {
-        strerror(code).map { String(cString: $0) } ?? "errno \(code)"
     }
 }
 

@@ -87,7 +87,10 @@ public final class TLSContext: Sendable {
                 text += line + [UInt8(ascii: "\n")]
             }
             return text
-        } catch { throw TextProblem(reason: "\(path): \(error)") }
+        } catch {
+            let advice = error == .notText ? ", or convert it from DER or PKCS #12 to PEM" : ""
+            throw TextProblem(reason: "\(path): \(error)\(advice)")
+        }
     }
 
     private static func memory(of keys: [TLSSharedKey]) -> UnsafeMutablePointer<kiln_tls_keys>? {

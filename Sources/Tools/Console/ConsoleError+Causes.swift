@@ -1,5 +1,6 @@
 // Finds the likely cause of a failed command, and says what to do about it.
 import Glibc
+import Platform
 public import ToolClient
 
 extension ConsoleError {

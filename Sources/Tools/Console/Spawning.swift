@@ -1,5 +1,5 @@
 import Glibc
-import ToolClient
+import Platform
 
 /// Starts a program.
 ///

@@ -1,6 +1,6 @@
 import FoundationEssentials
 import Glibc
-import ToolClient
+import Platform
 
 /// The standard streams of a command.
 public enum Terminal {

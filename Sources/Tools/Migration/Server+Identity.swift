@@ -3,6 +3,7 @@
 import Console
 import Glibc
 import MigrationRules
+import Platform
 import ToolClient
 
 extension Server {
@@ -82,23 +83,11 @@ extension Server {
     ///
     /// One address of each kind is taken to be one machine.
     private static func severalAddresses(of host: String) -> [String] {
-        var hints = addrinfo()
-        hints.ai_socktype = Int32(SOCK_STREAM.rawValue)
-        var list: UnsafeMutablePointer<addrinfo>?
         // A name that has stopped resolving fails the next connection.
-        guard getaddrinfo(host, nil, &hints, &list) == 0, let list else { return [] }
-        defer { freeaddrinfo(list) }
-        var found: [Int32: Set<String>] = [:]
-        for entry in sequence(first: list.pointee, next: { $0.ai_next?.pointee }) {
-            var text = [CChar](repeating: 0, count: Int(NI_MAXHOST))
-            let size = socklen_t(text.count)
-            guard
-                getnameinfo(entry.ai_addr, entry.ai_addrlen, &text, size, nil, 0, NI_NUMERICHOST)
-                    == 0
-            else { continue }
-            let bytes = text.prefix { $0 != 0 }.map { UInt8(truncatingIfNeeded: $0) }
-            found[entry.ai_family, default: []].insert(String(decoding: bytes, as: UTF8.self))
+        let found = (try? SocketAddress.all(of: host, port: 0)) ?? []
+        let hosts = [AF_INET, AF_INET6].map { family in
+            Set(found.filter { $0.family == family }.map(\.host))
         }
-        return [AF_INET, AF_INET6].compactMap { found[$0] }.first { $0.count > 1 }?.sorted() ?? []
+        return hosts.first { $0.count > 1 }?.sorted() ?? []
     }
 }

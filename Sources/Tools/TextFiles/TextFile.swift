@@ -1,71 +1,23 @@
-// Decodes text files as saved by editors, Windows tools and spreadsheets. Every text file that Kiln
-// reads goes through this type.
+// Every text file that Kiln reads goes through this type.
+internal import FoundationEssentials
 internal import Glibc
 
-/// The contents of a text file, converted to UTF-8 if necessary, with any style of line endings.
+/// The text of a file, with any style of line endings.
 public struct TextFile: Equatable, Sendable {
-    /// The text without a byte-order mark.
-    ///
-    /// Lines that are not valid UTF-8 are kept unchanged and are rejected only by ``Line/text()``,
-    /// so an error in an unused line does no harm.
+    /// The text in UTF-8, without a leading byte-order mark.
     public let bytes: [UInt8]
 
-    /// Decodes a file's bytes.
-    ///
-    /// UTF-16 is recognized by its byte-order mark, or by a zero in one of the first two bytes.
-    /// UTF-8 text never contains a zero byte.
-    ///
-    /// - Throws: ``TextProblem`` for UTF-32 and for malformed UTF-16.
+    /// Takes text in UTF-8, or throws ``TextProblem/notText``.
     public init(_ bytes: [UInt8]) throws(TextProblem) {
-        switch Self.form(of: bytes) {
-        case .bytes(let markBytes): self.bytes = Array(bytes.dropFirst(markBytes))
-        case .utf16(let isBigEndian, let markBytes):
-            self.bytes = try Self.utf8(bytes[markBytes...], isBigEndian: isBigEndian)
-        case .utf32: throw TextProblem(reason: "it is in UTF-32: save it as UTF-8")
+        // UTF-16 without a byte-order mark can be valid UTF-8, but it has zero bytes.
+        guard let text = String(bytes: bytes, encoding: .utf8), !bytes.contains(0) else {
+            throw .notText
         }
+        self.bytes = Array(text.utf8)
     }
 
     /// The lines, including blank ones and comments.
     public var lines: Lines { Lines(bytes) }
-
-    // MARK: Encodings
-
-    private enum Form {
-        case bytes(markBytes: Int)
-        case utf16(isBigEndian: Bool, markBytes: Int)
-        case utf32
-    }
-
-    fileprivate static let mark: [UInt8] = [0xEF, 0xBB, 0xBF]
-
-    /// Returns true if a file that starts with these bytes needs no conversion.
-    static func isUTF8(_ bytes: [UInt8]) -> Bool {
-        if case .bytes = form(of: bytes) { true } else { false }
-    }
-
-    private static func form(of bytes: [UInt8]) -> Form {
-        let start = Array(bytes.prefix(4))
-        if start.starts(with: mark) { return .bytes(markBytes: mark.count) }
-        if start == [0xFF, 0xFE, 0, 0] || start == [0, 0, 0xFE, 0xFF] { return .utf32 }
-        if start.starts(with: [0xFF, 0xFE]) { return .utf16(isBigEndian: false, markBytes: 2) }
-        if start.starts(with: [0xFE, 0xFF]) { return .utf16(isBigEndian: true, markBytes: 2) }
-        guard start.count >= 2, (start[0] == 0) != (start[1] == 0) else {
-            return .bytes(markBytes: 0)
-        }
-        return .utf16(isBigEndian: start[0] == 0, markBytes: 0)
-    }
-
-    private static func utf8(
-        _ bytes: ArraySlice<UInt8>, isBigEndian: Bool
-    ) throws(TextProblem) -> [UInt8] {
-        let units = stride(from: bytes.startIndex, to: bytes.endIndex - 1, by: 2).lazy.map {
-            let (first, second) = (UInt16(bytes[$0]), UInt16(bytes[$0 + 1]))
-            return isBigEndian ? first << 8 | second : second << 8 | first
-        }
-        guard bytes.count.isMultiple(of: 2), let text = String(validating: units, as: UTF16.self)
-        else { throw TextProblem(reason: "it is not valid UTF-16: save it as UTF-8") }
-        return Array(text.utf8)
-    }
 }
 
 extension TextFile {
@@ -79,29 +31,8 @@ extension TextFile {
         /// The line's bytes without leading and trailing whitespace.
         public var trimmed: ArraySlice<UInt8> { TextFile.trimmed(bytes) }
 
-        /// Returns the line as a string.
-        ///
-        /// - Throws: ``TextProblem`` if the line is not valid UTF-8 or contains a zero byte.
-        public func text() throws(TextProblem) -> String {
-            if let encodingProblem { throw encodingProblem }
-            let text = String(decoding: bytes, as: UTF8.self)
-            guard !bytes.contains(0) else {
-                throw problem("it contains a zero byte, which is not valid in a text file")
-            }
-            return text
-        }
-
-        /// An error if the line is not valid UTF-8, and otherwise nil.
-        ///
-        /// Keys and passwords may contain any bytes, so callers that accept such a line can use
-        /// this as a warning.
-        public var encodingProblem: TextProblem? {
-            guard String(validating: bytes, as: UTF8.self) == nil else { return nil }
-            return problem("it isn't UTF-8, maybe Latin-1: save the file as UTF-8")
-        }
-
-        /// The line as text, read as Latin-1.
-        public var fromLatin1: String { String(String.UnicodeScalarView(bytes.map { .init($0) })) }
+        /// The line as a string.
+        public var text: String { String(decoding: bytes, as: UTF8.self) }
 
         /// Creates an error that refers to this line.
         public func problem(_ reason: String) -> TextProblem {
@@ -115,7 +46,7 @@ extension TextFile {
         private var number: Int
 
         /// Creates the lines of a text that follows line `number`.
-        init(_ bytes: [UInt8], after number: Int = 0) {
+        public init(_ bytes: [UInt8], after number: Int = 0) {
             rest = bytes[...]
             self.number = number
         }
@@ -132,13 +63,14 @@ extension TextFile {
             } else {
                 rest = rest[rest.endIndex...]
             }
-            // Concatenated files can have a byte-order mark at the start of any line.
-            if line.starts(with: TextFile.mark) { line = line.dropFirst(TextFile.mark.count) }
             return Line(number: number, bytes: line)
         }
     }
 
     /// Returns `text` without spaces, tabs and no-break spaces at either end.
+    ///
+    /// A zero-width one at the start is dropped too: `cat` leaves it where a file had a byte-order
+    /// mark.
     public static func trimmed(_ text: ArraySlice<UInt8>) -> ArraySlice<UInt8> {
         var text = text
         while let first = text.first {
@@ -146,6 +78,8 @@ extension TextFile {
                 text = text.dropFirst()
             } else if text.starts(with: noBreakSpace) {
                 text = text.dropFirst(2)
+            } else if text.starts(with: zeroWidthNoBreakSpace) {
+                text = text.dropFirst(3)
             } else {
                 break
             }
@@ -177,6 +111,7 @@ extension TextFile {
     }
 
     private static let noBreakSpace: [UInt8] = [0xC2, 0xA0]
+    private static let zeroWidthNoBreakSpace: [UInt8] = [0xEF, 0xBB, 0xBF]
 }
 
 // MARK: Reading
@@ -184,7 +119,7 @@ extension TextFile {
 // Reads text files from disk, with a permission check for files that hold secrets.
 
 extension TextFile {
-    /// Reads a file.
+    /// Reads a file in UTF-8, or in UTF-16 with a byte-order mark; a pipe must be in UTF-8.
     ///
     /// - Parameters:
     ///   - path: A file, or a pipe, which is read to its end.
@@ -195,7 +130,7 @@ extension TextFile {
         path: String, limitBytes: Int, isSecret: Bool = false
     ) throws(TextProblem) {
         func read() throws(TextProblem) -> [UInt8] {
-            try Self.contents(of: path, limitBytes: limitBytes, isSecret: isSecret)
+            try Self.utf8(of: path, limitBytes: limitBytes, isSecret: isSecret)
         }
         let cached = try Self.cache?.contents(of: path, read: read)
         if let cached { try self.init(cached) } else { try self.init(read()) }
@@ -208,35 +143,58 @@ extension TextFile {
         return stat(path, &status) == 0 && !isPrivate(status)
     }
 
-    /// Returns the bytes of a file, whether or not they are text.
-    public static func contents(
-        of path: String, limitBytes: Int, isSecret: Bool = false
+    /// Returns the decoded text of a regular file, or the bytes of a pipe.
+    private static func utf8(
+        of path: String, limitBytes: Int, isSecret: Bool
     ) throws(TextProblem) -> [UInt8] {
-        let descriptor = open(path, O_RDONLY | O_CLOEXEC)
-        guard descriptor >= 0 else {
-            throw TextProblem("it cannot be opened", refusal: systemText(errno))
-        }
+        let descriptor = try open(path)
         defer { close(descriptor) }
-        if isSecret {
-            var status = stat()
-            guard fstat(descriptor, &status) == 0, isPrivate(status) else {
-                throw TextProblem(reason: "other users can read it: chmod 600 \(path)")
-            }
+        var status = stat()
+        guard fstat(descriptor, &status) == 0 else { throw .unreadable(code: errno) }
+        guard !isSecret || isPrivate(status) else {
+            throw TextProblem(reason: "other users can read it: chmod 600 \(path)")
         }
-        var bytes: [UInt8] = []
-        var chunk = [UInt8](repeating: 0, count: min(limitBytes + 1, 1 << 20))
-        while true {
-            let count = Glibc.read(descriptor, &chunk, chunk.count)
-            if count == 0 { return bytes }
-            guard count > 0 else {
-                if errno == EINTR { continue }
-                throw TextProblem("it cannot be read", refusal: systemText(errno))
-            }
-            bytes += chunk[..<count]
-            guard bytes.count <= limitBytes else {
-                throw TextProblem(reason: "it has more than \(limitBytes) bytes")
-            }
+        let tooLarge = TextProblem(reason: "it has more than \(limitBytes) bytes")
+        // The library reads only regular files.
+        guard status.st_mode & S_IFMT == S_IFREG else {
+            var bytes: [UInt8] = []
+            guard try !read(descriptor, count: limitBytes + 1, into: &bytes) else { throw tooLarge }
+            return bytes
         }
+        guard status.st_size <= limitBytes else { throw tooLarge }
+        do {
+            var encoding = String.Encoding.utf8
+            return Array(try String(contentsOfFile: path, usedEncoding: &encoding).utf8)
+        } catch {
+            guard let cause = (error as? CocoaError)?.underlying as? POSIXError else {
+                throw .notText
+            }
+            throw .unreadable(code: cause.code.rawValue)
+        }
+    }
+
+    static func open(_ path: String) throws(TextProblem) -> Int32 {
+        let descriptor = Glibc.open(path, O_RDONLY | O_CLOEXEC)
+        guard descriptor >= 0 else { throw TextProblem("it cannot be opened", code: errno) }
+        return descriptor
+    }
+
+    /// Appends `count` bytes, or returns false if the file ends before that.
+    static func read(
+        _ descriptor: Int32, count: Int, into bytes: inout [UInt8]
+    ) throws(TextProblem) -> Bool {
+        // A pipe holds 64 KiB.
+        var block = [UInt8](repeating: 0, count: min(count, 64 << 10))
+        var missing = count
+        while missing > 0 {
+            let count = Glibc.read(descriptor, &block, min(missing, block.count))
+            if count == 0 { return false }
+            if count < 0 && errno == EINTR { continue }
+            guard count > 0 else { throw .unreadable(code: errno) }
+            bytes += block[..<count]
+            missing -= count
+        }
+        return true
     }
 
     /// Returns true if a file's permissions are strict enough for a secret.
@@ -246,9 +204,5 @@ extension TextFile {
     private static func isPrivate(_ status: stat) -> Bool {
         let isHandedOver = status.st_uid == 0 && geteuid() != 0
         return status.st_mode & 0o077 == 0 || isHandedOver && status.st_mode & 0o037 == 0
-    }
-
-    static func systemText(_ code: Int32) -> String {
-        strerror(code).map { String(cString: $0) } ?? "errno \(code)"
     }
 }

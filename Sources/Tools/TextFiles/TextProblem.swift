@@ -1,3 +1,5 @@
+internal import Platform
+
 /// The reason why a file can't be read as text; the caller adds the file's name.
 public struct TextProblem: Error, Equatable, Sendable {
     /// The line number, starting at 1, or 0 if the problem concerns the whole file.
@@ -12,8 +14,16 @@ public struct TextProblem: Error, Equatable, Sendable {
         (self.line, self.reason, refusal) = (line, reason, nil)
     }
 
-    init(_ failure: String, refusal: String) {
+    init(_ failure: String, code: Int32) {
+        let refusal = systemText(code)
         (line, reason, self.refusal) = (0, "\(failure): \(refusal)", refusal)
+    }
+
+    /// The file is in another encoding, or is not text at all.
+    public static let notText = TextProblem(reason: "it is not UTF-8 text: save it as UTF-8")
+
+    static func unreadable(code: Int32) -> TextProblem {
+        TextProblem("it cannot be read", code: code)
     }
 }
 

@@ -1,6 +1,7 @@
 // Connects to servers that require TLS or a login.
 import Glibc
 import MemcacheProtocol
+import Platform
 import Primitives
 public import TLS
 

@@ -3,7 +3,7 @@ import CacheNode
 import Console
 import Glibc
 internal import NodeTransport
-import TextFiles
+internal import Platform
 
 /// The node that runs in this container, found by reading the command line of process 1.
 ///
@@ -15,18 +15,8 @@ struct ContainerNode {
     /// Reads the command line of process 1 and the container's environment; returns nil if process
     /// 1 is not a node.
     init?() {
-        let path = "/proc/1/cmdline"
-        guard let line = try? TextFile.contents(of: path, limitBytes: Self.lineLimitBytes) else {
-            return nil
-        }
-        let words = line.split(separator: 0, omittingEmptySubsequences: false).dropLast()
-        self.init(
-            commandLine: words.map { String(decoding: $0, as: UTF8.self) },
-            environment: ServeStart.variables())
+        self.init(commandLine: commandLine(ofProcess: "1"), environment: ServeStart.variables())
     }
-
-    /// The maximum size of the command line that is read.
-    private static let lineLimitBytes = 1 << 20
 
     /// Parses the node's arguments, which may follow an init program such as `/sbin/docker-init`.
     init?(commandLine: [String], environment: [String: String]) {

@@ -1,5 +1,6 @@
 import Console
 import Glibc
+import Platform
 import Synchronization
 import TextFiles
 
@@ -59,12 +60,8 @@ enum Password {
             }
             // Keep surrounding spaces and quotes, because they may be part of the password. Print a
             // warning in case they are not, since a server does not say why a login failed.
-            let hasMarks = TextFile.bare(line.bytes) != line.bytes
-            let doubt =
-                hasMarks
-                ? line.problem(marksWarning)
-                : line.encodingProblem
-            if let doubt {
+            if TextFile.bare(line.bytes) != line.bytes {
+                let doubt = line.problem(marksWarning)
                 printError("--password-file \(printable(file)): \(doubt); using it unchanged")
             }
             return Array(line.bytes)
@@ -87,7 +84,7 @@ enum Password {
     private static func readHidden(_ prompt: String) throws(ConsoleError) -> [UInt8] {
         var before = termios()
         guard tcgetattr(STDIN_FILENO, &before) == 0 else {
-            throw .streamFailed(name: "the terminal", reason: String(cString: strerror(errno)))
+            throw .streamFailed(name: "the terminal", reason: systemText(errno))
         }
         var silent = before
         silent.c_lflag &= ~tcflag_t(ECHO | ICANON | ISIG)

@@ -34,8 +34,7 @@ struct RangeSplits {
                     key.contains(where: Self.isInvalidInKeys)
                     ? line.problem("a key must not contain spaces or control characters")
                     : TextFile.bare(key) == key
-                        ? line.encodingProblem
-                        : line.problem("quotation marks would be part of the key")
+                        ? nil : line.problem("quotation marks would be part of the key")
             }
             keys.insert(Array(key))
         }

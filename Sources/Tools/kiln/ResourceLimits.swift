@@ -1,6 +1,7 @@
 import CacheNode
 import Glibc
 import LoadGenerator
+import Platform
 
 /// The CPUs and memory that this process may use.
 ///
@@ -19,7 +20,7 @@ struct ResourceLimits: Equatable {
         ResourceLimits(
             machineCores: sysconf(Int32(_SC_NPROCESSORS_ONLN)),
             machineBytes: sysconf(Int32(_SC_PHYS_PAGES)) * sysconf(Int32(_SC_PAGESIZE)),
-            read: readSmallFile)
+            read: { readSmallFile($0) })
     }
 
     /// Reads the limits with `read`, which returns a file's text, or nil if the file is missing.

@@ -1,4 +1,4 @@
-import Glibc
+import Platform
 
 /// Normalizes a memcached-style command line for `kiln serve`.
 ///
@@ -35,23 +35,7 @@ enum ServeArguments {
 
     /// This process's arguments, with any `kiln serve` options converted to their long form.
     static var ofThisProcess: [String] {
-        // `CommandLine.arguments` can be empty if a preloaded library has moved the environment, so
-        // fall back to /proc.
-        let words = CommandLine.arguments.isEmpty ? kernelArguments : CommandLine.arguments
-        return rewriting(Array(words.dropFirst()), program: words.first)
-    }
-
-    /// The command line from the kernel; empty if it can't be read.
-    private static var kernelArguments: [String] {
-        guard let file = fopen("/proc/self/cmdline", "r") else { return [] }
-        defer { fclose(file) }
-        var bytes: [UInt8] = []
-        while case let byte = getc(file), byte >= 0 {
-            bytes.append(UInt8(truncatingIfNeeded: byte))
-        }
-        // Each word ends with a NUL byte.
-        return bytes.split(separator: 0, omittingEmptySubsequences: false).dropLast()
-            .map { String(decoding: $0, as: UTF8.self) }
+        rewriting(Array(processArguments.dropFirst()), program: processArguments.first)
     }
 
     /// Rewrites the arguments of `kiln serve`, and returns those of other commands unchanged.

@@ -77,7 +77,7 @@ def test_sizes_and_ttls_come_from_the_trace(any_server, tmp_path):
 @pytest.mark.parametrize("option", [("--trace", "{}"), ("--keys", "trace:{}")])
 def test_each_key_of_a_list_misses_once(any_server, tmp_path, option):
     trace = tmp_path / "keys.txt"
-    trace.write_text("".join(f"page:{number % 25}\r\n" for number in range(100)), encoding="utf-16")
+    trace.write_text("".join(f"page:{number % 25}\r\n" for number in range(100)), encoding="utf-8-sig")
     done = run(any_server, option[0], option[1].format(trace), "--fill")
     assert (done.operation("get")["requests"], done.run["hit_ratio"]) == (100, 0.75)
 

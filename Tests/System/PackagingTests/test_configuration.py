@@ -209,13 +209,13 @@ def test_a_check_finds_what_a_start_refuses(tmp_path: Path, settings: str, compl
     assert not (tmp_path / "none").exists()
 
 
-def test_keys_of_splits_may_have_any_bytes_and_a_check_points_at_odd_ones(tmp_path: Path) -> None:
-    (tmp_path / "splits").write_bytes(b"user:5\nuser:\xe9\n")
+def test_a_check_points_at_odd_keys_of_splits(tmp_path: Path) -> None:
+    (tmp_path / "splits").write_text('user:5\n"user:7"\n')
     file = tmp_path / "kiln.conf"
     file.write_text(f"port = 0\nplacement = range\nrange-splits = {tmp_path}/splits\n")
     done = run("config", "check", str(file))
     assert done.returncode == 0
-    assert "/splits: line 2: it isn't UTF-8" in done.stderr
+    assert "/splits: line 2: quotation marks would be part of the key" in done.stderr
 
 
 def test_a_check_leaves_a_running_node_alone(tmp_path: Path) -> None:

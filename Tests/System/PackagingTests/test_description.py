@@ -260,8 +260,8 @@ def test_a_setting_goes_only_to_the_machines_that_use_it(cluster: Path) -> None:
 
 
 @pytest.mark.parametrize("ending", ["\n", "\r\n", "\r"])
-@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-16-le", "utf-16-be", "latin-1"])
-def test_the_description_is_read_and_edited_in_any_encoding(cluster: Path, encoding: str, ending: str) -> None:
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
+def test_the_description_is_read_and_edited_as_editors_save_it(cluster: Path, encoding: str, ending: str) -> None:
     apply(cluster, "# Für den Laden", "account = shop prefix=läden:", "cache2:\tconn-limit=7")
     file = cluster / "admin/cluster.conf"
     text = file.read_text().replace("= false", "= FALSE")
@@ -271,10 +271,11 @@ def test_the_description_is_read_and_edited_in_any_encoding(cluster: Path, encod
     assert file.read_text() == f"{text}node = cache4\n"
 
 
-def test_utf_32_is_named(cluster: Path) -> None:
+@pytest.mark.parametrize("encoding", ["cp1252", "utf-16-le", "utf-16-be"])
+def test_a_description_in_another_encoding_is_refused(cluster: Path, encoding: str) -> None:
     file = cluster / "admin/cluster.conf"
-    file.write_text(file.read_text(), encoding="utf-32")
-    assert "UTF-32: save it as UTF-8" in init(cluster.parent, "--apply", 78)
+    file.write_text(file.read_text() + "account = shop prefix=\u201cshop:\u201d\n", encoding=encoding)
+    assert "cluster.conf: it is not UTF-8 text: save it as UTF-8" in init(cluster.parent, "--apply", 78)
 
 
 # A directory of 0.4.0

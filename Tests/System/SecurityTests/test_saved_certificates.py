@@ -14,7 +14,8 @@ FORMS: dict[str, Callable[[str], bytes]] = {
     "windows": lambda text: text.replace("\n", "\r\n").encode(),
     "old mac": lambda text: text.replace("\n", "\r").encode(),
     "blanks": lambda text: "".join(f"  {line} \n\n" for line in text.splitlines()).encode(),
-    "latin-1 before it": lambda text: b"friendlyName: M\xfcller\n" + text.rstrip("\n").encode(),
+    "joined with marks": lambda text: text.replace("-----BEGIN", "\ufeff-----BEGIN").encode(),
+    "text before it": lambda text: f"friendlyName: Müller\n{text}".rstrip("\n").encode(),
 }
 
 

@@ -1,5 +1,6 @@
 import ArgumentParser
 import Glibc
+import TLS
 import TextFiles
 import Testing
 
@@ -14,7 +15,7 @@ import Testing
     enum Form: CaseIterable {
         case mark, utf16, utf16WithoutMark, windowsLines, oldMacLines, withoutLastEnd
         case blanksBehind, blankLines, windowsAndBlanks
-        case latin1
+        case windows1252
 
         func bytes(of text: String) -> [UInt8] {
             switch self {
@@ -27,7 +28,7 @@ import Testing
             case .blanksBehind: Array(text.replacing("\n", with: " \t\n").utf8)
             case .blankLines: Array("\n\(text.replacing("\n", with: "\n\n"))".utf8)
             case .windowsAndBlanks: Array("\u{FEFF}\(text.replacing("\n", with: " \r\n"))\r\n".utf8)
-            case .latin1: text.unicodeScalars.map { UInt8($0.value) }
+            case .windows1252: text.unicodeScalars.map { UInt8($0.value) }
             }
         }
 
@@ -40,9 +41,13 @@ import Testing
     struct Sample: CustomTestStringConvertible {
         let testDescription: String
         let text: String
+        /// True if the file is read as bytes, which may be in any encoding without zero bytes.
+        var isBytes = false
         /// Parses a file and describes everything that was read.
         let read: @Sendable (String) throws -> String
     }
+
+    private static let certificate = (try? CertificateAuthority().certificateText()) ?? ""
 
     static let samples = [
         Sample(
@@ -52,6 +57,21 @@ import Testing
             let file = ConfigurationFile(path: path)
             if let problem = file.problems.first { throw problem }
             return file.entries.map { "\($0.name)=\($0.value)" }.joined(separator: "|")
+        },
+        Sample(testDescription: "memcached.conf", text: "# Rack é\n-m 96\n-l 127.0.0.1\n") { path in
+            let problem = try #require(ConfigurationFile(path: path).problems.first)
+            guard problem.text.contains("memory-limit = 96") else { throw problem }
+            return problem.text
+        },
+        Sample(
+            testDescription: "a description", text: "node = a\naccount = shop prefix=café:\n"
+        ) { path in
+            let file = ConfigurationFile(
+                path: path, lines: try ClusterDescription(path: path).lines)
+            return file.entries.map { "\($0.name)=\($0.value)" }.joined(separator: "|")
+        },
+        Sample(testDescription: "a PEM file", text: "friendlyName: é\n" + certificate) { path in
+            "\(try TLSContext(TLSSettings(authorities: path), isServer: false).isServer)"
         },
         Sample(
             testDescription: "users", text: "ann:secret\n# others\nbob:se:cret\nzoé:café\n"
@@ -82,10 +102,16 @@ import Testing
             return "\(try command.nodeConfiguration(cores: 1))"
         },
         Sample(
-            testDescription: "a trace", text: "op,key,size\nset,a,10\nget,é\nset,b;c,7\n"
+            testDescription: "a trace", text: "op,key,size\nset,a,10\nget,é\nset,b;c,7\n",
+            isBytes: true
         ) { path in "\(try TraceFile(reading: path))" },
         Sample(testDescription: "a password", text: "pässword\nnot this\n") { path in
             "\(try Password.read(path))"
+        },
+        Sample(testDescription: "a near node's password", text: "pässword\n") { path in
+            var settings = GuestSettings(servers: [])
+            (settings.account, settings.passwordFile) = ("shop", path)
+            return "\(try GuestCredentials(settings).login ?? [])"
         },
     ]
 
@@ -106,18 +132,28 @@ import Testing
     func formsAreUnderstood(_ sample: Sample) throws {
         let clean = try read(sample, Array(sample.text.utf8))
         #expect(!clean.hasPrefix("refused"), "\(clean)")
+        let isPassword = sample.testDescription.hasSuffix("password")
         for form in Form.allCases {
             let result = try read(sample, form.bytes(of: sample.text))
-            switch (form, sample.testDescription) {
-            case (.latin1, "keys"): #expect(result == clean, "only a comment is not UTF-8")
-            case (.latin1, "settings"), (.latin1, "users"): #expect(result == clean, "\(form)")
-            // Keys and passwords may be any bytes: the command says that it takes them as they are.
-            case (.latin1, _): #expect(!result.hasPrefix("refused"), "\(form): \(result)")
-            case (.blanksBehind, "a password"), (.windowsAndBlanks, "a password"):
+            switch form {
+            case .windows1252 where sample.isBytes:
+                #expect(result.contains("line 3: the key is not UTF-8"))
+            case .utf16 where sample.isBytes, .utf16WithoutMark, .windows1252:
+                #expect(result.hasPrefix("refused") && result.contains("save it as UTF-8"))
+            // The spaces may be part of the password, so they are kept, with a warning.
+            case .blanksBehind where isPassword, .windowsAndBlanks where isPassword:
                 #expect(!result.hasPrefix("refused") && result != clean)
             default: #expect(result == clean, "\(form)")
             }
         }
+    }
+
+    @Test func joinedFilesMayEachHaveAByteOrderMark() throws {
+        let text = Array("\u{FEFF}ann:a\n\u{FEFF}bob:b\n".utf8)
+        let list = try AccountList(TextFile(text), key: [UInt8](repeating: 1, count: 32))
+        #expect(list.accounts.map(\.name) == [Array("ann".utf8), Array("bob".utf8)])
+        let settings = try TextFile(Array("a = 1\n\u{FEFF}b = 2\n".utf8))
+        #expect(ConfigurationFile(path: "", text: settings).entries.map(\.name) == ["a", "b"])
     }
 
     @Test(

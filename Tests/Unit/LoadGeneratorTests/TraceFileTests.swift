@@ -121,7 +121,7 @@ import ToolClient
     }
 
     @Test func filesThatAreNoTextAreRefused() {
-        #expect(refusal([0x28, 0xB5, 0x2F, 0xFD, 0]).hasSuffix("unpack it with zstd -dc"))
+        #expect(refusal([0x28, 0xB5, 0x2F, 0xFD, 0]).contains("if it is compressed"))
         let endless = refusal(Array("get,a\nget".utf8), size: 3 * TextFile.streamedLineBytes)
         #expect(endless.hasSuffix("line 2: it is longer than 262144 bytes"))
     }

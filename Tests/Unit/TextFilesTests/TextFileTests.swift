@@ -10,16 +10,43 @@ import Testing
         }
     }
 
-    /// The same text as different programs save it.
-    @Test(arguments: [
-        Array("a\né = 1".utf8), Array("\u{FEFF}a\né = 1\n".utf8), Array("a\r\né = 1\r\n".utf8),
-        Array("a\ré = 1\r".utf8), Array("a\n\u{FEFF}é = 1\n".utf8),
-        utf16("\u{FEFF}a\r\né = 1\r\n"), utf16("\u{FEFF}a\né = 1", isBigEndian: true),
-        utf16("a\né = 1"), utf16("a\né = 1", isBigEndian: true),
-    ])
-    func oneTextHasManyForms(_ bytes: [UInt8]) throws {
-        let lines = try TextFile(bytes).lines.map { try $0.text() }
-        #expect(lines == ["a", "é = 1"])
+    private static func read(_ bytes: [UInt8], isPipe: Bool, limit: Int = 99) throws -> [String] {
+        var ends: [Int32] = [-1, -1]
+        var path = "/tmp/kiln-text-\(getpid())-\(UInt64.random(in: 0...UInt64.max))"
+        if isPipe {
+            try #require(pipe(&ends) == 0)
+            _ = fcntl(ends[1], F_SETFD, FD_CLOEXEC)
+            path = "/dev/fd/\(ends[0])"
+        } else {
+            ends[1] = open(path, O_WRONLY | O_CREAT | O_EXCL, 0o600)
+        }
+        defer { _ = isPipe ? close(ends[0]) : unlink(path) }
+        #expect(write(ends[1], bytes, bytes.count) == bytes.count)
+        close(ends[1])
+        return try TextFile(path: path, limitBytes: limit).lines
+            .map { String(decoding: $0.trimmed, as: UTF8.self) }
+    }
+
+    @Test(
+        arguments: [
+            "a\né = 1", "\u{FEFF}a\né = 1\n", "a\r\né = 1\r\n", "a\ré = 1\r", "a\n\u{FEFF}é = 1\n",
+        ], [false, true])
+    func oneTextHasManyForms(_ text: String, _ isPipe: Bool) throws {
+        #expect(try Self.read(Array(text.utf8), isPipe: isPipe) == ["a", "é = 1"])
+    }
+
+    @Test(arguments: [false, true])
+    func utf16NeedsARegularFile(_ isBigEndian: Bool) throws {
+        let bytes = Self.utf16("\u{FEFF}a\r\né = 1", isBigEndian: isBigEndian)
+        #expect(try Self.read(bytes, isPipe: false) == ["a", "é = 1"])
+        #expect(throws: TextProblem.notText) { try Self.read(bytes, isPipe: true) }
+    }
+
+    @Test func pipesHaveALimit() throws {
+        #expect(try Self.read([0x61, 0x62], isPipe: true, limit: 2) == ["ab"])
+        #expect(throws: TextProblem(reason: "it has more than 1 bytes")) {
+            try Self.read([0x61, 0x62], isPipe: true, limit: 1)
+        }
     }
 
     @Test func blankLinesCount() throws {
@@ -37,23 +64,13 @@ import Testing
         #expect(Array(TextFile.bare(Array(text.utf8)[...])) == Array(bare.utf8))
     }
 
-    @Test func aLineThatIsNoTextIsNamed() throws {
-        let file = try TextFile(Array("a\n".utf8) + [0x63, 0xE9] + Array("\nb\0\nc".utf8))
-        let lines = Array(file.lines)
-        #expect(try lines[0].text() == "a" && lines[3].text() == "c")
-        let latin = #expect(throws: TextProblem.self) { try lines[1].text() }
-        #expect(latin?.line == 2 && latin?.reason.contains("save the file as UTF-8") == true)
-        let zero = #expect(throws: TextProblem.self) { try lines[2].text() }
-        #expect("\(try #require(zero))".hasPrefix("line 3: it contains a zero byte"))
-    }
-
+    /// Windows-1252, UTF-16 without a mark, and UTF-16 that is cut short.
     @Test(
         arguments: [
-            [0xFF, 0xFE, 0, 0, 0x61, 0, 0, 0], [0xFF, 0xFE, 0x61], [0xFF, 0xFE, 0x00, 0xD8],
-        ] as [[UInt8]])
-    func whatCannotBeReadIsRefused(_ bytes: [UInt8]) {
-        let problem = #expect(throws: TextProblem.self) { try TextFile(bytes) }
-        #expect(problem?.reason.hasSuffix("save it as UTF-8") == true)
+            [0x63, 0xE9], [0x61, 0, 0x0A, 0], [0, 0x61], [0xFF, 0xFE, 0x61], [0xFF, 0xFE, 0, 0xD8],
+        ] as [[UInt8]], [false, true])
+    func whatCannotBeReadIsRefused(_ bytes: [UInt8], _ isPipe: Bool) {
+        #expect(throws: TextProblem.notText) { try Self.read(bytes, isPipe: isPipe) }
     }
 
     @Test func filesHaveALimitAndSecretsAMode() throws {

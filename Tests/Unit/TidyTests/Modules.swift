@@ -4,7 +4,7 @@ enum Modules {
     static let ranks: [String: Int] = [
         "CIntrinsics": 0, "CXXHash": 0, "CLinux": 0, "CNear": 0,
         "CNearClient": 0, "COpenSSL": 0,
-        "Primitives": 1,
+        "Primitives": 1, "Platform": 1,
         "MemcacheProtocol": 2, "Storage": 2, "HotKeys": 2, "Placement": 2, "SWIM": 2, "Raft": 2,
         "Coherence": 2, "NearRegion": 2, "TextFiles": 2, "MigrationRules": 2, "Handover": 2,
         "DataPlane": 3, "ControlPlane": 3, "TLS": 3,
@@ -20,8 +20,8 @@ enum Modules {
     /// Ranks whose modules are pure: inputs, time and seed come in, effects go out.
     static let pureRanks = 1...4
 
-    /// Impure modules of these ranks: TLS uses OpenSSL's random numbers, TextFiles reads files.
-    static let impureModules = ["TLS", "TextFiles"]
+    /// Impure modules of these ranks: TLS uses OpenSSL's random numbers, the others read files.
+    static let impureModules = ["TLS", "TextFiles", "Platform"]
 
     /// Modules that share state between threads; only these may bypass concurrency checks.
     static let haveThreads = ["NodeTransport", "NodeControl", "NodeMemory", "CacheNode"]
@@ -37,7 +37,8 @@ enum Modules {
         "NodeViews": ["Glibc", "Synchronization"],
         "CacheNode": ["Glibc", "Logging", "Synchronization"],
         "TLS": ["Glibc"],
-        "TextFiles": ["Glibc", "Synchronization"],
+        "Platform": ["FoundationEssentials", "Glibc"],
+        "TextFiles": ["FoundationEssentials", "Glibc", "Synchronization"],
         "LoadGenerator": ["DequeModule", "Glibc", "Histogram", "Synchronization"],
         "Console": ["FoundationEssentials", "Glibc", "Histogram", "Synchronization"],
         "ToolClient": ["Glibc"],

@@ -3,6 +3,7 @@ internal import Glibc
 internal import NodeControl
 internal import NodeTransport
 internal import Placement
+internal import Platform
 internal import Primitives
 internal import Routing
 internal import TLS
@@ -32,7 +33,7 @@ extension LoopClients {
         let descriptor = fcntl(connection.pointee.descriptor, F_DUPFD_CLOEXEC, 0)
         guard descriptor >= 0 else {
             return shared.warnings.warnOfFailedTunnel(
-                origin, to: member.name, NodeError.text(errno), at: now.instant)
+                origin, to: member.name, systemText(errno), at: now.instant)
         }
         connection.pointee.tls?.abandon()
         for _ in 0..<2 { _ = shared.clientCount.enter(Self.nowhere) }

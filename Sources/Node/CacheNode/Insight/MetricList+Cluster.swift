@@ -9,6 +9,7 @@ internal import Raft
 internal import Routing
 internal import Synchronization
 internal import ControlPlane
+internal import Platform
 
 extension MetricList {
     mutating func addCluster(_ shared: NodeShared) {
@@ -139,14 +140,8 @@ extension MetricList {
     }
 
     private static var residentPages: Int? {
-        let descriptor = open("/proc/self/statm", O_RDONLY | O_CLOEXEC)
-        guard descriptor >= 0 else { return nil }
-        defer { close(descriptor) }
-        var bytes = [UInt8](repeating: 0, count: 128)
-        let count = read(descriptor, &bytes, bytes.count)
-        guard count > 0 else { return nil }
-        let words = bytes[..<count].split(separator: UInt8(ascii: " "))
-        return words.count > 1 ? Int(String(decoding: words[1], as: UTF8.self)) : nil
+        let words = readSmallFile("/proc/self/statm")?.split(separator: " ") ?? []
+        return words.count > 1 ? Int(words[1]) : nil
     }
 }
 

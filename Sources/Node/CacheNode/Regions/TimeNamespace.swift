@@ -1,5 +1,6 @@
 internal import CLinux
 internal import Glibc
+internal import Platform
 
 /// Reads the clock offset of this process's Linux time namespace.
 ///
@@ -10,12 +11,7 @@ enum TimeNamespace {
         // `timens_offsets` describes the namespace for child processes, so check that it is ours
         // too.
         guard let own = inode(of: "time"), own == inode(of: "time_for_children") else { return nil }
-        let file = open("/proc/self/timens_offsets", O_RDONLY | O_CLOEXEC)
-        guard file >= 0 else { return nil }
-        defer { close(file) }
-        var bytes = [UInt8](repeating: 0, count: 256)
-        let count = bytes.withUnsafeMutableBytes { read(file, $0.baseAddress, $0.count) }
-        let text = String(decoding: bytes.prefix(max(count, 0)), as: UTF8.self)
+        let text = readSmallFile("/proc/self/timens_offsets") ?? ""
         let words = text.split(whereSeparator: \.isWhitespace).drop { $0 != "boottime" }
         let numbers = words.dropFirst().prefix(2).compactMap { Int($0) }
         guard numbers.count == 2 else { return nil }

@@ -3,6 +3,7 @@ internal import CLinux
 internal import Glibc
 internal import Handover
 internal import NodeTransport
+internal import Platform
 internal import Primitives
 
 /// The executable, arguments and environment with which this node was started.
@@ -20,7 +21,7 @@ struct NodeProgram {
         // A process that was started from a descriptor has only the path of its mapping.
         let isUsable = !given.isEmpty && !given.hasPrefix("/proc/") && !given.hasPrefix("/dev/fd/")
         self.path = Self.throughShellDirectory(path ?? (isUsable ? given : Self.mappedPath))
-        arguments = CommandLine.arguments.isEmpty ? Self.kernelArguments : CommandLine.arguments
+        arguments = processArguments
     }
 
     /// Prefixes a relative path with the working directory as the shell has named it.
@@ -39,16 +40,6 @@ struct NodeProgram {
         var bytes = [UInt8](repeating: 0, count: Int(PATH_MAX))
         let count = readlink("/proc/self/exe", &bytes, bytes.count)
         return String(decoding: bytes.prefix(max(0, count)), as: UTF8.self)
-    }
-
-    /// The command line from the kernel, for when a preloaded library has hidden it from Swift.
-    private static var kernelArguments: [String] {
-        guard let file = fopen("/proc/self/cmdline", "re") else { return [] }
-        defer { fclose(file) }
-        var bytes: [UInt8] = []
-        while case let byte = getc(file), byte >= 0 { bytes.append(UInt8(byte)) }
-        return bytes.split(separator: 0, omittingEmptySubsequences: false).dropLast()
-            .map { String(decoding: $0, as: UTF8.self) }
     }
 
     /// Numbers that change whenever the file at ``path`` is replaced or written.
@@ -135,6 +126,6 @@ struct RestartFailure: Error {
     init(_ reason: String) { self.reason = reason }
 
     init(_ reason: String, code: Int32) {
-        self.reason = "\(reason) (\(NodeError.text(code)))"
+        self.reason = "\(reason) (\(systemText(code)))"
     }
 }

@@ -80,19 +80,7 @@ struct AccountList: Sendable {
     private static func accounts(
         _ line: TextFile.Line, _ key: [UInt8]
     ) throws(TextProblem) -> [Account] {
-        guard line.encodingProblem != nil else {
-            return try accounts(line, Array(try line.text().utf8), key)
-        }
-        // The line is not valid UTF-8, so accept both its raw bytes and their Latin-1 to UTF-8
-        // conversion.
-        return try accounts(line, Array(line.bytes), key)
-            + accounts(line, Array(line.fromLatin1.utf8), key)
-    }
-
-    private static func accounts(
-        _ line: TextFile.Line, _ text: [UInt8], _ key: [UInt8]
-    ) throws(TextProblem) -> [Account] {
-        let text = text.drop { $0 == UInt8(ascii: " ") || $0 == 0x09 }
+        let text = line.bytes[line.trimmed.startIndex...]
         guard let colon = text.firstIndex(of: UInt8(ascii: ":")), colon > text.startIndex,
             colon + 1 < text.endIndex
         else { throw line.problem("expected user:password") }

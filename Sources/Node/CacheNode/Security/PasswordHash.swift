@@ -2,6 +2,7 @@
 internal import COpenSSL
 internal import Glibc
 internal import NodeTransport
+internal import Platform
 
 /// A salted scrypt hash of a password (Percival, "Stronger Key Derivation via Sequential
 /// Memory-Hard Functions", 2009).
@@ -36,8 +37,8 @@ public struct PasswordHash: Equatable, Sendable {
         guard text.hasPrefix(Self.head) else { return nil }
         let parts = text.dropFirst(Self.head.count).split(
             separator: "$", omittingEmptySubsequences: false)
-        guard parts.count == 2, let salt = UnpaddedBase64.bytes(parts[0].utf8),
-            let hash = UnpaddedBase64.bytes(parts[1].utf8),
+        guard parts.count == 2, let salt = [UInt8](unpaddedBase64: parts[0].utf8),
+            let hash = [UInt8](unpaddedBase64: parts[1].utf8),
             salt.count == Self.saltBytes, hash.count == Self.hashBytes
         else { return nil }
         self.init(salt: salt, hash: hash)
@@ -48,7 +49,7 @@ public struct PasswordHash: Equatable, Sendable {
 
     /// The hash in the standard `$scrypt$...` text format.
     public var text: String {
-        Self.head + UnpaddedBase64.text(salt) + "$" + UnpaddedBase64.text(hash)
+        Self.head + salt.unpaddedBase64 + "$" + hash.unpaddedBase64
     }
 
     /// Returns true if `password` matches the hash, which takes about 50 ms.

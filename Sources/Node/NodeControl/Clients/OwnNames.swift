@@ -3,6 +3,7 @@ internal import ClientLearning
 internal import Glibc
 internal import NodeTransport
 internal import Placement
+internal import Platform
 internal import Synchronization
 
 /// The names of this node's client address, the likeliest first.

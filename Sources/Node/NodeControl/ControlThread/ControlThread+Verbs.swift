@@ -5,6 +5,7 @@ internal import ControlPlane
 internal import Glibc
 internal import NodeTransport
 internal import Placement
+internal import Platform
 internal import Primitives
 internal import Raft
 internal import SWIM
@@ -286,16 +287,8 @@ extension ControlThread {
             return refuse(request, "ring table: its rules have key prefixes, which are redacted")
         }
         var json = header.json
-        json.add("topology", hexadecimal(topology.protobuf))
+        json.add("topology", topology.protobuf.hexadecimal)
         answer(request, json)
-    }
-
-    private func hexadecimal(_ bytes: [UInt8]) -> String {
-        let digits = Array("0123456789abcdef".utf8)
-        var text: [UInt8] = []
-        text.reserveCapacity(2 * bytes.count)
-        for byte in bytes { text += [digits[Int(byte >> 4)], digits[Int(byte & 15)]] }
-        return String(decoding: text, as: UTF8.self)
     }
 
     private func locate(_ words: [String], _ request: ControlRequest) {

@@ -5,6 +5,7 @@ internal import Glibc
 internal import Logging
 internal import NodeTransport
 internal import Placement
+internal import Platform
 internal import Primitives
 internal import Routing
 internal import SWIM

@@ -3,6 +3,7 @@ internal import CLinux
 internal import Glibc
 internal import NodeTransport
 internal import Placement
+internal import Platform
 internal import Primitives
 
 /// Resolves the node's client address periodically, because DNS records can appear late or change.

@@ -7,6 +7,7 @@ internal import CLinux
 internal import Glibc
 package import Logging
 package import NodeTransport
+internal import Platform
 internal import Storage
 
 /// An open flash file, locked against other processes.
@@ -98,7 +99,7 @@ package struct FlashFile: Sendable {
     private static func failure(_ settings: FlashSettings, _ what: String, code: Int32 = errno)
         -> NodeError
     {
-        .badFlashFile(path: settings.path, reason: "\(what) (\(String(cString: strerror(code))))")
+        .badFlashFile(path: settings.path, reason: "\(what) (\(systemText(code)))")
     }
 
     /// Takes both kinds of lock, which do not see each other; memcached takes a record lock.
@@ -192,14 +193,14 @@ package struct FlashFile: Sendable {
             block.storeBytes(of: word, toByteOffset: index * 8, as: UInt64.self)
         }
         if case let code = write(UnsafeRawBufferPointer(block), at: -Self.blockBytes), code != 0 {
-            logger.warning("cannot write to \(path) (\(String(cString: strerror(code))))")
+            logger.warning("cannot write to \(path) (\(systemText(code)))")
         }
         // No item refers to the values of an earlier log, and they must not stay readable.
         if self.identity != nil,
             case let code = Self.empty(descriptor, bytes: Self.blockBytes + Int(capacity)),
             code != 0
         {
-            logger.warning("cannot empty \(path) (\(String(cString: strerror(code))))")
+            logger.warning("cannot empty \(path) (\(systemText(code)))")
         }
         return header.beginFlashLog(in: identity, capacity: capacity, regionBytes: regionBytes)
     }

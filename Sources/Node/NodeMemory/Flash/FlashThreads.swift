@@ -2,6 +2,7 @@
 internal import Glibc
 package import Logging
 package import NodeTransport
+internal import Platform
 internal import Primitives
 package import Storage
 internal import Synchronization
@@ -194,7 +195,7 @@ package final class FlashThreads: FlashDevice {
             }
             let code = offset.map { file.write(blocks, at: $0) } ?? 0
             if code != 0 {
-                report("cannot be written (\(String(cString: strerror(code))))", \.errors)
+                report("cannot be written (\(systemText(code)))", \.errors)
             } else if offset != nil {
                 counts.withLock { $0.writtenBytes += UInt64(blocks.count) }
             }
@@ -274,7 +275,7 @@ package final class FlashThreads: FlashDevice {
 
     /// Reports a read's `errno`, unless that is 0.
     func reportRead(_ code: Int32) {
-        if code != 0 { report("cannot be read (\(String(cString: strerror(code))))", \.errors) }
+        if code != 0 { report("cannot be read (\(systemText(code)))", \.errors) }
     }
 
     private func count(_ result: FlashResult, code: Int32, isLate: Bool) {

@@ -1,5 +1,6 @@
 // What a guest's threads share about its connections to the cluster.
 package import Placement
+internal import Platform
 package import Primitives
 package import Synchronization
 internal import TLS
@@ -45,7 +46,7 @@ package final class GuestAccess: Sendable {
     package init(_ settings: GuestSettings, name: String, _ clock: NodeClock) throws(NodeError) {
         self.settings = settings
         self.clock = clock
-        let secret = GuestGreeting.hexadecimal(SecureRandom.bytes(GuestGreeting.secretLength / 2))
+        let secret = SecureRandom.bytes(GuestGreeting.secretLength / 2).hexadecimal
         greeting = GuestGreeting(.requests, secret: secret, name: name)
         credentials = Mutex(try GuestCredentials(settings))
     }

@@ -5,6 +5,7 @@
 //
 // A guest sends the command after a refused login too, so that the owner can report it by name.
 internal import Placement
+internal import Platform
 package import Primitives
 internal import Routing
 
@@ -71,11 +72,7 @@ package struct GuestGreeting: Equatable, Sendable {
 
     /// Returns a text of 22 characters that stands for `text`, and that no other guest uses.
     package func uniqueName(for text: [UInt8]) -> String {
-        String(Self.hexadecimal(ClusterKey.none.code(of: secret.utf8 + text)).prefix(22))
-    }
-
-    static func hexadecimal(_ bytes: [UInt8]) -> String {
-        bytes.map { String($0 >> 4, radix: 16) + String($0 & 15, radix: 16) }.joined()
+        String(ClusterKey.none.code(of: secret.utf8 + text).hexadecimal.prefix(22))
     }
 
     private static func hash(_ text: [UInt8]) -> NodeID {

@@ -2,6 +2,7 @@
 // peers.
 internal import COpenSSL
 internal import Glibc
+internal import Platform
 internal import TLS
 internal import TextFiles
 
@@ -41,12 +42,7 @@ public struct ClusterKey: Equatable, Sendable {
             for line in file.lines {
                 let word = line.trimmed
                 if word.isEmpty || word.first == UInt8(ascii: "#") { continue }
-                let bytes = hexadecimal(word) ?? base64(word)
-                guard let key = bytes.flatMap({ ClusterKey($0) }) else {
-                    throw line.problem(
-                        "expected a 32-byte key in base64 or hexadecimal: generate one with"
-                            + " `head -c 32 /dev/urandom | base64`")
-                }
+                guard let key = ClusterKey(text: word) else { throw line.problem(expectation) }
                 keys.append(key)
             }
             guard !keys.isEmpty else { throw TextProblem(reason: "the file contains no key") }
@@ -54,27 +50,27 @@ public struct ClusterKey: Equatable, Sendable {
                 throw TextProblem(reason: "the file has more than \(ClusterKeyring.keyLimit) keys")
             }
             return keys
-        } catch { throw .badKeyFile(path: path, reason: "\(error)") }
-    }
-
-    /// Returns true if `text` looks like a key and not like the path of a key file.
-    public static func isKey(_ text: String) -> Bool {
-        let word = Array(text.utf8)[...]
-        return (hexadecimal(word) ?? base64(word))?.count == byteCount && access(text, F_OK) != 0
-    }
-
-    private static func hexadecimal(_ word: ArraySlice<UInt8>) -> [UInt8]? {
-        guard word.count == 2 * byteCount else { return nil }
-        let digits = word.map { Character(UnicodeScalar($0)).hexDigitValue }
-        guard !digits.contains(nil) else { return nil }
-        let values = digits.compactMap { $0 }
-        return stride(from: 0, to: values.count, by: 2).map {
-            UInt8(values[$0] << 4 | values[$0 + 1])
+        } catch {
+            let advice = error == .notText ? "; \(expectation)" : ""
+            throw .badKeyFile(path: path, reason: "\(error)\(advice)")
         }
     }
 
-    private static func base64(_ word: ArraySlice<UInt8>) -> [UInt8]? {
-        UnpaddedBase64.bytes(word.filter { $0 != UInt8(ascii: "=") })
+    private static let expectation =
+        "expected a 32-byte key in base64 or hexadecimal: generate one with"
+        + " `head -c 32 /dev/urandom | base64`"
+
+    /// Returns true if `text` looks like a key and not like the path of a key file.
+    public static func isKey(_ text: String) -> Bool {
+        ClusterKey(text: ArraySlice(text.utf8)) != nil && access(text, F_OK) != 0
+    }
+
+    private init?(text: ArraySlice<UInt8>) {
+        let bytes =
+            text.count == 2 * Self.byteCount
+            ? [UInt8](hexadecimal: text)
+            : [UInt8](unpaddedBase64: text.filter { $0 != UInt8(ascii: "=") })
+        self.init(bytes ?? [])
     }
 }
 

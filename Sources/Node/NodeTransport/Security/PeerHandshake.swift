@@ -1,4 +1,5 @@
 internal import Glibc
+internal import Platform
 internal import Primitives
 internal import Routing
 package import TLS
@@ -46,7 +47,7 @@ package enum PeerHandshake {
         if count > 0 { return .failed("it sent data before the greeting") }
         guard errno == EAGAIN || errno == EINTR else {
             return errno == EPROTO
-                ? .rejected(tls.explanation(of: stream.failure)) : .failed(NodeError.text(errno))
+                ? .rejected(tls.explanation(of: stream.failure)) : .failed(systemText(errno))
         }
         guard stream.isReady else { return .waiting }
         if let objection = PeerTLS.objection(to: stream, asOneOf: nodes) {

@@ -2,6 +2,7 @@
 internal import CLinux
 internal import Glibc
 package import Handover
+internal import Platform
 package import TLS
 
 /// Selects between listening on an address and only validating it.
@@ -78,25 +79,18 @@ extension Listener {
         if case .inherit(let sockets, let role, let backlog) = opening {
             return try sockets.openTCP(role, host, port: port, backlog: backlog)
         }
-        var hints = addrinfo()
-        hints.ai_flags = AI_PASSIVE | AI_NUMERICSERV
-        hints.ai_socktype = Int32(SOCK_STREAM.rawValue)
-        var found: UnsafeMutablePointer<addrinfo>?
-        let failure = getaddrinfo(
-            host.isEmpty || host == "*" ? nil : host, String(port), &hints, &found)
-        guard failure == 0 else {
-            throw .unknownAddress(address: host, code: failure)
-        }
-        defer { freeaddrinfo(found) }
         let isWildcard = host.isEmpty || host == "*"
+        let found: [SocketAddress]
+        do { found = try SocketAddress.all(of: isWildcard ? nil : host, port: port) } catch {
+            throw .unknownAddress(address: host, code: error.code)
+        }
         var open: [Listener] = []
         var lastError = EADDRNOTAVAIL
         var attempts = 1
-        var next = found
-        while let address = next {
-            next = address.pointee.ai_next
+        var rest = found[...]
+        while let address = rest.popFirst() {
             let known = opening.backlog == nil ? port : open.first?.port ?? port
-            if let listener = openOne(address.pointee, host, port: known, opening, &lastError) {
+            if let listener = openOne(address, host, port: known, opening, &lastError) {
                 open.append(listener)
                 continue
             }
@@ -107,7 +101,7 @@ extension Listener {
             open = []
             guard port == 0, attempts < freePortAttempts else { break }
             attempts += 1
-            next = found
+            rest = found[...]
         }
         guard !open.isEmpty else {
             throw .cannotListen(address: "\(host):\(port)", code: lastError)
@@ -116,31 +110,25 @@ extension Listener {
     }
 
     private static func openOne(
-        _ address: addrinfo, _ host: String, port: Int, _ opening: Opening,
+        _ address: SocketAddress, _ host: String, port: Int, _ opening: Opening,
         _ lastError: inout Int32
     ) -> Listener? {
-        let isLocal = SocketAddress(address).isLoopback
-        let type = address.ai_socktype | Int32(SOCK_NONBLOCK.rawValue | SOCK_CLOEXEC.rawValue)
-        let descriptor = socket(address.ai_family, type, address.ai_protocol)
+        let isLocal = address.isLoopback
+        let type = Int32(SOCK_STREAM.rawValue | SOCK_NONBLOCK.rawValue | SOCK_CLOEXEC.rawValue)
+        let descriptor = socket(address.family, type, 0)
         guard descriptor >= 0 else {
             lastError = errno
             return nil
         }
         var one: Int32 = 1
         setsockopt(descriptor, SOL_SOCKET, SO_REUSEADDR, &one, 4)
-        if address.ai_family == AF_INET6 {
+        if address.family == AF_INET6 {
             setsockopt(descriptor, Int32(IPPROTO_IPV6), IPV6_V6ONLY, &one, 4)
         }
-        var storage = sockaddr_storage()
-        memcpy(&storage, address.ai_addr, Int(address.ai_addrlen))
+        var address = address
         // When only validating, bind to any free port: another node may be using the real one.
-        if case .lookUp = opening { setPort(&storage, 0) } else { setPort(&storage, port) }
-        let bound = withUnsafePointer(to: &storage) { pointer in
-            pointer.withMemoryRebound(to: sockaddr.self, capacity: 1) {
-                bind(descriptor, $0, address.ai_addrlen)
-            }
-        }
-        guard bound == 0 else {
+        if case .lookUp = opening { address.port = 0 } else { address.port = port }
+        guard address.withPointer({ bind(descriptor, $0, $1) }) == 0 else {
             lastError = errno
             close(descriptor)
             return nil
@@ -161,25 +149,10 @@ extension Listener {
             isLocal: isLocal)
     }
 
-    private static func setPort(_ storage: inout sockaddr_storage, _ port: Int) {
-        let value = in_port_t(port).bigEndian
-        withUnsafeMutableBytes(of: &storage) { bytes in
-            // The port is at the same offset for IPv4 and IPv6.
-            bytes.storeBytes(of: value, toByteOffset: 2, as: in_port_t.self)
-        }
-    }
-
     private static func boundPort(_ descriptor: Int32) -> Int {
-        var storage = sockaddr_storage()
-        var length = socklen_t(MemoryLayout<sockaddr_storage>.size)
-        _ = withUnsafeMutablePointer(to: &storage) { pointer in
-            pointer.withMemoryRebound(to: sockaddr.self, capacity: 1) {
-                getsockname(descriptor, $0, &length)
-            }
-        }
-        return withUnsafeBytes(of: &storage) { bytes in
-            Int(in_port_t(bigEndian: bytes.load(fromByteOffset: 2, as: in_port_t.self)))
-        }
+        var address = SocketAddress()
+        _ = address.withMutablePointer { getsockname(descriptor, $0, $1) }
+        return address.port
     }
 
     /// Returns true if a program is listening on a Unix socket, even if its backlog is full.

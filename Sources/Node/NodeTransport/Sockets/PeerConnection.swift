@@ -5,6 +5,7 @@
 internal import CLinux
 internal import Glibc
 package import Placement
+package import Platform
 public import Primitives
 public import Routing
 package import TLS
@@ -21,7 +22,7 @@ package struct PeerFailure: Error {
 
     init(mismatch reason: String) { (self.reason, isMismatch) = (reason, true) }
 
-    fileprivate init(code: Int32) { reason = NodeError.text(code) }
+    fileprivate init(code: Int32) { reason = systemText(code) }
 }
 
 /// An outgoing connection to another node, which is reopened after each failure.

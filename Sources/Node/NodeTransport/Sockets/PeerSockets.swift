@@ -1,6 +1,7 @@
 // The sockets on a node's peer port: UDP for gossip and TCP for everything else.
 internal import CLinux
 internal import Glibc
+internal import Platform
 
 /// A UDP socket and its address family.
 package struct DatagramSocket {

@@ -1,6 +1,8 @@
 // Asynchronous host name resolution with a cache.
 internal import CLinux
 internal import Glibc
+internal import Placement
+package import Platform
 internal import Synchronization
 
 /// Resolves host names on threads of its own, so that gossip and clients never wait for DNS.
@@ -118,10 +120,14 @@ package final class Resolver: Sendable {
         }
     }
 
+    /// The maximum number of addresses used for one name.
+    private static let addressLimit = 16
+
     private func lookUp(_ name: String) {
         let words = name.split(separator: " ")
-        let addresses = SocketAddress.all(
+        let all = try? SocketAddress.all(
             of: String(words[0]), port: words.count > 1 ? Int(words[1]) ?? 0 : 0)
+        let addresses = Array((all ?? []).prefix(Self.addressLimit))
         let lifetime = addresses.isEmpty ? Self.unknownSeconds : Self.knownSeconds
         let now = Self.seconds
         state.withLock { state in
@@ -138,4 +144,9 @@ package final class Resolver: Sendable {
         }
         wakeup.ring()
     }
+}
+
+extension SocketAddress {
+    /// The numeric `HOST:PORT`.
+    package var text: String { NodeAddress(host: host, port: port).text }
 }

@@ -1,7 +1,7 @@
 // Report files, which are read and written as a whole.
 import Glibc
+import Platform
 import TextFiles
-import ToolClient
 
 /// Reads and writes the files of a benchmark.
 public enum ReportFile {

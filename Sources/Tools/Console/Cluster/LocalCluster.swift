@@ -1,5 +1,6 @@
 import Glibc
 import LoadGenerator
+import Platform
 public import ToolClient
 
 /// A cluster of child processes on this machine, for demos and benchmarks.

@@ -1,7 +1,7 @@
 import Glibc
 import LoadGenerator
+import Platform
 import Synchronization
-import ToolClient
 
 /// Stops the nodes and load generators of a ``LocalCluster`` if a signal terminates this process.
 ///

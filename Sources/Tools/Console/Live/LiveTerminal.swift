@@ -1,5 +1,5 @@
 import Glibc
-import ToolClient
+import Platform
 
 /// Sets up the terminal for `kiln top`: alternate screen, unbuffered input and hidden cursor.
 ///

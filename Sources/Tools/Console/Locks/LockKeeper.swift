@@ -1,5 +1,6 @@
 import Glibc
 import LoadGenerator
+import Platform
 import Synchronization
 import ToolClient
 

@@ -1,5 +1,6 @@
 import Glibc
 import LoadGenerator
+import Platform
 
 /// Finds the descendants of a process by reading /proc.
 enum ProcessTree {

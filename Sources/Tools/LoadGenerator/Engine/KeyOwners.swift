@@ -1,5 +1,6 @@
 // Finds the server that owns a key, for clients that send each request directly to the owner.
 import Placement
+import Platform
 import Primitives
 import ToolClient
 
@@ -88,19 +89,8 @@ enum KeyOwners: Sendable {
         guard
             let place = json.indices.first(where: { json[$0...].starts(with: start) })
         else { return nil }
-        var bytes: [UInt8] = []
-        var high: UInt8?
-        for byte in json[(place + start.count)...] {
-            guard byte != UInt8(ascii: "\"") else { return high == nil ? bytes : nil }
-            guard let digit = Character(UnicodeScalar(byte)).hexDigitValue else { return nil }
-            guard let first = high else {
-                high = UInt8(digit)
-                continue
-            }
-            bytes.append(first << 4 | UInt8(digit))
-            high = nil
-        }
-        return nil
+        let rest = json[(place + start.count)...]
+        return rest.firstIndex(of: UInt8(ascii: "\"")).flatMap { [UInt8](hexadecimal: rest[..<$0]) }
     }
 
     /// Returns the index in `--server` of the owner of `key`.

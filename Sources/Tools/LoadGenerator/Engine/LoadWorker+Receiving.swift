@@ -1,6 +1,7 @@
 // Receives replies, records them, and lets their clients send the next requests.
 import DequeModule
 import Glibc
+import Platform
 import TLS
 import ToolClient
 

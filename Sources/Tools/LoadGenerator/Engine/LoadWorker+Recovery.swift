@@ -2,6 +2,7 @@
 import CLinux
 import DequeModule
 import Glibc
+import Platform
 import Primitives
 import TLS
 import ToolClient

@@ -3,6 +3,7 @@
 import CLinux
 import DequeModule
 import Glibc
+import Platform
 import Synchronization
 import ToolClient
 

@@ -3,6 +3,7 @@ import CLinux
 import DequeModule
 import Glibc
 import Placement
+import Platform
 import Primitives
 import TLS
 import ToolClient

@@ -1,5 +1,6 @@
 // Finds a server's process on this machine by its port.
 import Glibc
+import Platform
 
 /// Finds servers among the processes of this machine.
 enum LocalProcess {

@@ -1,6 +1,7 @@
 // A program on a near node's machine, for benchmarks and the demo.
 import CNearClient
 import Glibc
+import Platform
 import ToolClient
 
 /// Reads a near node's shared memory with the C library, and uses its socket for everything else.
@@ -21,7 +22,7 @@ public final class NearClient {
         let target = ServerTarget(name: path, location: .unix(path: path))
         let connection = try LineConnection(to: target, within: Self.timeoutSeconds * 1_000)
         guard let handle = kiln_near_open(path, nil, nil) else {
-            throw .system(call: "kiln_near_open", reason: String(cString: strerror(errno)))
+            throw .system(call: "kiln_near_open", reason: systemText(errno))
         }
         self.path = path
         self.connection = connection

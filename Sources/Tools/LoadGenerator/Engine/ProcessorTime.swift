@@ -1,22 +1,6 @@
 // Data about processes and the machine from /proc.
 import Glibc
-
-/// Returns the first MiB of a small file, such as those in /proc, as text; nil if it can't be read.
-public func readSmallFile(_ path: String) -> String? {
-    let descriptor = open(path, O_RDONLY | O_CLOEXEC)
-    guard descriptor >= 0 else { return nil }
-    defer { close(descriptor) }
-    var bytes: [UInt8] = []
-    var chunk = [UInt8](repeating: 0, count: 64 << 10)
-    // Read in a loop, because the kernel returns some /proc files one page at a time.
-    while bytes.count < 1 << 20 {
-        let count = read(descriptor, &chunk, chunk.count)
-        guard count >= 0 else { return nil }
-        if count == 0 { break }
-        bytes += chunk[..<count]
-    }
-    return String(decoding: bytes, as: UTF8.self)
-}
+import Platform
 
 /// Returns the names in a folder, without `.` and `..`; none if it can't be read.
 public func names(inFolder path: String) -> [String] {

@@ -1,5 +1,6 @@
 import CLinux
 import Glibc
+import Platform
 
 /// A thread that runs one closure and can be joined.
 public struct WorkerThread: Sendable {

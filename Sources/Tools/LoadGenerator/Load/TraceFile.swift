@@ -94,8 +94,3 @@ public struct TraceFile: Equatable, Sendable {
         keyBytes[Int(operation.keyStart)..<Int(operation.keyStart) + Int(operation.keyCount)]
     }
 }
-
-/// Returns the system's message for an error number.
-func systemText(_ code: Int32) -> String {
-    String(cString: strerror(code))
-}

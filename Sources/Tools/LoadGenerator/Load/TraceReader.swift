@@ -145,10 +145,12 @@ struct TraceReader {
         guard TraceTable.isKey(key) else {
             throw line.problem("a key must be 1 to 250 bytes, without spaces or control characters")
         }
-        // Check the encoding of non-ASCII keys, because the file may have been saved in a different
-        // encoding than the application used.
-        if trace.encodingWarning == nil, key.contains(where: { $0 >= 0x80 }) {
-            trace.encodingWarning = line.encodingProblem?.description
+        // A key may have any bytes, but the file may also have been saved in another encoding than
+        // the application uses.
+        if trace.encodingWarning == nil, key.contains(where: { $0 >= 0x80 }),
+            String(validating: key, as: UTF8.self) == nil
+        {
+            trace.encodingWarning = "line \(line.number): the key is not UTF-8"
         }
         let size = try line.number(row.keySize, "key_size", 0...Int(UInt16.max), unless: 0)
         key += repeatElement(Self.padding, count: max(0, min(size, 250) - key.count))

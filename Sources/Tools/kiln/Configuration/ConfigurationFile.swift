@@ -76,7 +76,7 @@ struct ConfigurationFile {
     }
 
     private mutating func read(_ line: TextFile.Line) throws(TextProblem) {
-        let text = trimmed((line.encodingProblem == nil ? try line.text() : line.fromLatin1)[...])
+        let text = trimmed(String(decoding: line.trimmed, as: UTF8.self)[...])
         if text.isEmpty { return }
         guard let equals = text.firstIndex(of: "="), text.first != "-" else {
             throw line.problem("a line must be `name = value`, without leading dashes")

@@ -3,6 +3,7 @@ import Console
 import Glibc
 internal import NodeControl
 import NodeTransport
+internal import Platform
 internal import TLS
 
 /// The user as which the package's services run.
@@ -24,7 +25,7 @@ enum ServiceUser {
         else { return [] }
         guard initgroups(name, user.pw_gid) == 0, setgid(user.pw_gid) == 0, setuid(user.pw_uid) == 0
         else {
-            let reason = String(cString: strerror(errno))
+            let reason = systemText(errno)
             return ["cannot check whether the user \(name) can read the files (\(reason))"]
         }
         return paths.filter { access($0, R_OK) != 0 }.map { path in

@@ -1,6 +1,6 @@
 import CacheNode
 import Glibc
-import ToolClient
+import Platform
 
 /// The output of `kiln init`: a folder for each node, each application and the administrator.
 struct ClusterDirectory {

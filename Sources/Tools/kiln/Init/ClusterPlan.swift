@@ -1,4 +1,5 @@
 import CacheNode
+import Platform
 
 /// A cluster as its description gives it: the machines, the accounts and the settings.
 struct ClusterPlan {
@@ -134,7 +135,7 @@ struct ClusterPlan {
         // A byte is percent-encoded if it could have a meaning in a settings file.
         let escaped = prefix.map { byte -> String in
             let isPlain = (0x21...0x7E).contains(byte) && !"%*#,'\"".utf8.contains(byte)
-            return isPlain ? String(Unicode.Scalar(byte)) : "%" + ClusterSecrets.hexadecimal([byte])
+            return isPlain ? String(Unicode.Scalar(byte)) : "%" + [byte].hexadecimal.uppercased()
         }
         return Setting("backup", escaped.joined() + "*")
     }

@@ -1,6 +1,7 @@
 import CacheNode
 import Glibc
 import NodeTransport
+import Platform
 import TextFiles
 
 /// The secrets in the administrator's folder, of which the machines' folders get copies.
@@ -128,19 +129,15 @@ struct ClusterSecrets {
         return lines.joined(separator: "\n") + "\n"
     }
 
-    /// Returns the lines of a file in UTF-8, UTF-16 or Latin-1.
+    /// Returns the lines of a file.
     static func lines(at path: String) throws(InitError) -> [String] {
         do throws(TextProblem) {
-            let file = try TextFile(path: path, limitBytes: fileLimitBytes)
-            return file.lines.map { String(validating: $0.bytes, as: UTF8.self) ?? $0.fromLatin1 }
+            return try TextFile(path: path, limitBytes: fileLimitBytes).lines.map(\.text)
         } catch { throw .badFile(path: path, reason: error.description) }
     }
 
     /// Returns secure random bytes in hexadecimal, which needs no quoting in a URL or a shell.
-    static func randomText(bytes count: Int) -> String { hexadecimal(SecureRandom.bytes(count)) }
-
-    /// Returns two hexadecimal digits for each byte.
-    static func hexadecimal(_ bytes: [UInt8]) -> String {
-        bytes.map { ($0 < 16 ? "0" : "") + String($0, radix: 16, uppercase: true) }.joined()
+    static func randomText(bytes count: Int) -> String {
+        SecureRandom.bytes(count).hexadecimal.uppercased()
     }
 }

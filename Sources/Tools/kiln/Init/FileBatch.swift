@@ -1,6 +1,6 @@
 import Console
 import Glibc
-import ToolClient
+import Platform
 
 /// A file that is yet to be written.
 struct NewFile {

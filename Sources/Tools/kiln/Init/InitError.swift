@@ -1,5 +1,5 @@
 import Console
-import ToolClient
+import Platform
 
 /// A failure of `kiln init` that is not a mistake on the command line.
 enum InitError: Error, Equatable {

@@ -1,4 +1,5 @@
 import COpenSSL
+import Platform
 
 /// The contents of admin/written, which says what `kiln init` wrote last.
 ///
@@ -19,7 +20,7 @@ struct WriteRecord {
         var digest = [UInt8](repeating: 0, count: 32)
         let result = EVP_Digest(text, text.utf8.count, &digest, nil, EVP_sha256(), nil)
         precondition(result == 1, "OpenSSL has no SHA-256")
-        return ClusterSecrets.hexadecimal(digest)
+        return digest.hexadecimal.uppercased()
     }
 
     /// The names of the folders that have been written.
