@@ -26,17 +26,17 @@ def refuse_call(number, code):
     assert prctl(PR_SET_SECCOMP, ctypes.c_ulong(SECCOMP_MODE_FILTER), description) == 0
 
 
-@pytest.mark.parametrize("pace", [(), ("--rate", "2000")])
-def test_a_run_without_epoll_pwait2(reference, pace):
+@pytest.mark.parametrize("code", [errno.ENOSYS, errno.EPERM])
+def test_a_run_without_epoll_pwait2(reference, code):
     def served():
         numbers = reference.statistics()
         return int(numbers["cmd_get"]) + int(numbers["cmd_set"])
 
     before = served()
-    words = [kiln_binary(), "bench", "--server", reference.name, "--requests", "400", "--warmup", "0", *pace]
+    words = [kiln_binary(), "bench", "--server", reference.name, "--requests", "400", "--warmup", "0"]
     done = subprocess.run(
         words,
-        preexec_fn=lambda: refuse_call(EPOLL_PWAIT2, errno.ENOSYS),
+        preexec_fn=lambda: refuse_call(EPOLL_PWAIT2, code),
         capture_output=True,
         text=True,
         timeout=120,

@@ -1,4 +1,5 @@
 // Lists the ways in which clients may spell this node, because pymemcache hashes that spelling.
+internal import CLinux
 internal import ClientLearning
 internal import Glibc
 internal import NodeTransport
