@@ -13,7 +13,8 @@ import Testing
             (.unavailable("no leader"), "SERVER_ERROR kiln: no leader\r\n"),
             (.flushed, "OK\r\n"), (.flushIncomplete, "SERVER_ERROR flush incomplete\r\n"),
             (.failed("no leader"), "SERVER_ERROR no leader\r\n"),
-            (.badLock, "CLIENT_ERROR bad lock\r\n"), (.statistics("END\r\n"), "END\r\n"),
+            (.invalid("bad lock"), "CLIENT_ERROR bad lock\r\n"),
+            (.statistics("END\r\n"), "END\r\n"),
         ])
     func texts(answer: ControlAnswer, text: String) {
         #expect(answer.text == text)

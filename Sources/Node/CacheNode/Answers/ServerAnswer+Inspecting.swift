@@ -1,6 +1,7 @@
 // `lru_crawler` and `watch`.
 internal import DataPlane
 internal import MemcacheProtocol
+internal import NodeControl
 internal import NodeTransport
 internal import Primitives
 internal import Synchronization
@@ -69,13 +70,25 @@ extension ServerAnswer {
         guard let includesItems = Self.includesItems(classes) else {
             return text.append(ReplyText.badClass)
         }
-        guard let ticket = DumpTicket(shared.crawler) else {
-            return text.append(ReplyText.crawlerBusy)
-        }
+        guard let ticket = beginDump(listsKeys: includesItems) else { return }
         text.append(ReplyText.ok)
         rest = .stream(
             DumpStream(
                 listing, ticket, under: visiblePrefix, limit: includesItems ? .max : 0))
+    }
+
+    /// Returns the ticket for a dump, or else replies with an error and returns nil.
+    mutating func beginDump(listsKeys: Bool = true) -> DumpTicket? {
+        // A near node's list would be empty, and a script would take that for an empty cache.
+        if listsKeys, shared.cluster?.guest != nil {
+            text.append("CLIENT_ERROR a near node owns no keys: ask each cache node\r\n")
+            return nil
+        }
+        guard let ticket = DumpTicket(shared.crawler) else {
+            text.append(ReplyText.crawlerBusy)
+            return nil
+        }
+        return ticket
     }
 
     /// Returns true if a list of slab classes includes Kiln's only class; nil if the list is

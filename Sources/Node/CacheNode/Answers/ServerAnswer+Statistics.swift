@@ -100,10 +100,7 @@ extension ServerAnswer {
             text.append(ReplyText.end)
             return
         }
-        guard let ticket = DumpTicket(shared.crawler) else {
-            text.append(ReplyText.crawlerBusy)
-            return
-        }
+        guard let ticket = beginDump(listsKeys: false) else { return }
         let limit = shared.configuration.itemSizeLimitBytes
         rest = .stream(SizesStream(ticket, itemSizeLimit: limit))
     }
@@ -121,9 +118,7 @@ extension ServerAnswer {
         }
         guard itemClass < ItemClass.limit else { return text.append(ReplyText.illegalSlab) }
         guard itemClass == ItemClass.only else { return text.append(ReplyText.end) }
-        guard let ticket = DumpTicket(shared.crawler) else {
-            return text.append(ReplyText.crawlerBusy)
-        }
+        guard let ticket = beginDump() else { return }
         rest = .stream(
             DumpStream(
                 .cachedump, ticket, under: visiblePrefix, limit: limit == 0 ? .max : Int(limit),

@@ -163,9 +163,9 @@ extension NodeAnswer {
     init(_ answer: ControlAnswer) {
         switch answer {
         case .json(let text): self = .json(text)
-        case .refused(let reason): self = .refused(reason)
+        case .refused(let reason), .invalid(let reason): self = .refused(reason)
         case .unavailable(let reason), .failed(let reason): self = .unavailable(reason)
-        case .flushed, .flushIncomplete, .statistics, .lock, .badLock:
+        case .flushed, .flushIncomplete, .statistics, .lock:
             preconditionFailure("unexpected answer to a verb: \(answer)")
         }
     }

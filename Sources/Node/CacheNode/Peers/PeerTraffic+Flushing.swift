@@ -85,12 +85,14 @@ extension PeerTraffic {
         }
         if let answer = dueFlush?.take() {
             dueFlush = nil
+            switch answer {
             // Do not retry a committed flush, even if some nodes have not confirmed it, because a
             // second flush would remove newer items.
-            if answer == .flushed || answer == .flushIncomplete { return shared.flushes.endDue() }
-            if case .refused(let reason) = answer {
+            case .flushed, .flushIncomplete: return shared.flushes.endDue()
+            case .refused(let reason), .invalid(let reason):
                 shared.logger.warning("the cluster has refused a delayed flush_all: \(reason)")
                 return shared.flushes.endDue()
+            default: break
             }
         } else if !shared.flushes.takeDue(at: now) {
             return

@@ -17,8 +17,8 @@ package enum ControlAnswer: Equatable, Sendable {
     case statistics(String)
     /// The result of a request about a lock.
     case lock(LockAnswer)
-    /// The lock request is invalid.
-    case badLock
+    /// A client error that is not about a verb's arguments, such as an invalid lock request.
+    case invalid(String)
     /// A flush or lock request failed, or its outcome is unknown.
     case failed(String)
 
@@ -38,7 +38,7 @@ package enum ControlAnswer: Equatable, Sendable {
         case .flushIncomplete: "SERVER_ERROR flush incomplete\r\n"
         case .statistics(let text): text
         case .lock(let answer): answer.text(repeating: opaque)
-        case .badLock: "CLIENT_ERROR bad lock\r\n"
+        case .invalid(let reason): "CLIENT_ERROR \(reason)\r\n"
         case .failed(let reason): "SERVER_ERROR \(reason)\r\n"
         }
     }
@@ -47,7 +47,7 @@ package enum ControlAnswer: Equatable, Sendable {
     package var isSuccess: Bool {
         switch self {
         case .json, .flushed, .statistics, .lock: true
-        case .refused, .unavailable, .flushIncomplete, .badLock, .failed: false
+        case .refused, .unavailable, .flushIncomplete, .invalid, .failed: false
         }
     }
 }

@@ -390,7 +390,7 @@ extension ControlThread {
             switch outcome {
             case .lock(let answer): .lock(answer)
             case .refused(let reason): .failed(text(reason))
-            case .unchanged: .badLock
+            case .unchanged: .invalid("bad lock")
             case .unknown, .done, .incomplete: .failed("outcome unknown")
             }
         complete(request, answer)

@@ -54,6 +54,7 @@ extension ControlAnswer {
         guard let end = bytes.firstIndex(of: UInt8(ascii: "\n")) else { return nil }
         let line = String(decoding: bytes[..<end].dropLast(), as: UTF8.self)
         let words = line.split(separator: " ")
+        let isOfVerb = words.dropFirst().first == "kiln:"
         let rest = words.dropFirst().drop { $0 == "kiln:" }.joined(separator: " ")
         switch words.first {
         case "VALUE":
@@ -69,9 +70,9 @@ extension ControlAnswer {
         case "NS": self = .lock(.taken)
         case "NF": self = .lock(.notFound)
         case "EX": self = .lock(.otherToken)
-        case "CLIENT_ERROR": self = line + "\r\n" == Self.badLock.text ? .badLock : .refused(rest)
+        case "CLIENT_ERROR": self = isOfVerb ? .refused(rest) : .invalid(rest)
         case _ where line + "\r\n" == Self.flushIncomplete.text: self = .flushIncomplete
-        default: self = words.dropFirst().first == "kiln:" ? .unavailable(rest) : .failed(rest)
+        default: self = isOfVerb ? .unavailable(rest) : .failed(rest)
         }
     }
 }
