@@ -70,11 +70,11 @@ python_tests() {
     count $? "$results/$1.xml"
 }
 
-# quick_server_tests NAME: runs the tests that Tests/System/quick-tests.txt lists.
+# quick_server_tests NAME: runs the tests that Tests/System/quick-tests.txt lists, without their near cases.
 quick_server_tests() {
     local tests
     mapfile -t tests < <(grep -v -e '^#' -e '^$' Tests/System/quick-tests.txt)
-    python_tests "$1" --numprocesses 4 --dist loadfile -m "not timed" "${tests[@]}"
+    python_tests "$1" --numprocesses 4 --dist loadfile -m "quick and not timed" "${tests[@]}"
 }
 
 # swift_tests NAME ARGUMENT...: runs Swift tests, and shows the end of each suite and all that has failed.

@@ -2,6 +2,7 @@
 
 import socket
 from collections.abc import Callable, Iterator
+from contextlib import ExitStack, closing
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -10,13 +11,19 @@ import pytest
 
 from blackbox import forwarded
 from blackbox.certificates import Authority, tls_options
+from blackbox.cluster import Cluster
 from blackbox.network import isolate_this_process, reason_to_skip
 from blackbox.recommended import RecommendedCluster
+from blackbox.routes import Cache, NearCaches, Route
 from blackbox.servers import LOGIN, Server, failed_assertions, kiln_binary, kind_under_test
 from blackbox.timing import IDLE, LOADED, Timing
 
 #: The default flags of a server: small, with one loop.
 DEFAULT_FLAGS = ("-m", "64", "-t", "1")
+#: The cases of the fixture `route`. A run against memcached, or over a forwarder, has only the direct one.
+ROUTES = [pytest.param("direct", id=pytest.HIDDEN_PARAM)]
+if kind_under_test() == "kiln" and not forwarded.is_asked_for():
+    ROUTES.append(pytest.param("near", marks=pytest.mark.near))
 
 
 def pytest_configure(config: pytest.Config) -> None:
@@ -24,12 +31,22 @@ def pytest_configure(config: pytest.Config) -> None:
         isolate_this_process()
 
 
+def _is_omitted(item: pytest.Item) -> bool:
+    """Timed tests have no near case, because the shared clusters would keep the machine from being idle."""
+    marks = {mark.name for mark in item.iter_markers()}
+    return "near" in marks and bool(marks & {"direct_only", "timed"})
+
+
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Marks the tests that quick-tests.txt names, by their file, their function or their case."""
+    """Applies the marks about near cases, and marks the other tests whose file, function or case is a quick test."""
+    items[:] = [item for item in items if not _is_omitted(item)]
     quick = set(Path(__file__).with_name("quick-tests.txt").read_text().splitlines())
     for item in items:
-        if quick & {item.nodeid, item.nodeid.partition("[")[0], item.nodeid.partition("::")[0]}:
+        if item.get_closest_marker("near"):
+            if fault := item.get_closest_marker("xfail_near"):
+                item.add_marker(pytest.mark.xfail(strict=True, **fault.kwargs))
+        elif quick & {item.nodeid, item.nodeid.partition("[")[0], item.nodeid.partition("::")[0]}:
             item.add_marker(pytest.mark.quick)
 
 
@@ -68,6 +85,44 @@ def recommended() -> type[RecommendedCluster]:
     if reason := reason_to_skip():
         pytest.skip(reason)
     return RecommendedCluster
+
+
+@pytest.fixture(scope="session")
+def near_caches(recommended: type[RecommendedCluster]) -> Iterator[NearCaches]:
+    """The clusters that the near cases share."""
+    with closing(NearCaches()) as caches:
+        yield caches
+
+
+@pytest.fixture(params=ROUTES)
+def route(request: pytest.FixtureRequest) -> Iterator[Route]:
+    """Runs a test twice: directly against its own servers, and through the near nodes of `kiln init`.
+
+    `route(direct, *settings)` returns the test's `Cache`. The direct case uses `direct`: a function that starts a
+    server or cluster, or the name of such a fixture. The near case adds `settings` to the description of `kiln init`.
+    """
+    with ExitStack() as checks:
+
+        def reach(direct: str | Callable[[], Server | Cluster], *settings: str) -> Cache:
+            if request.param == "direct":
+                return Cache(request.getfixturevalue(direct) if isinstance(direct, str) else direct())
+            cache = request.getfixturevalue("near_caches").get(settings)
+            checks.callback(cache.check_alive)
+            return cache
+
+        yield reach
+
+
+@pytest.fixture
+def cache(route: Route) -> Cache:
+    """An empty cache with the default settings, by each route. A module that needs settings overrides it."""
+    return route("clean_server")
+
+
+@pytest.fixture
+def endpoint(cache: Cache) -> Server:
+    """The node of `cache` for a test that needs only one."""
+    return cache.nodes[0]
 
 
 @pytest.fixture

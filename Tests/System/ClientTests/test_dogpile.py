@@ -1,5 +1,6 @@
 """dogpile.cache: its distributed lock, made of `add` and `delete`, guards who fills a key."""
 
+import itertools
 import threading
 import time
 from collections.abc import Callable
@@ -7,22 +8,23 @@ from collections.abc import Callable
 import pytest
 from dogpile.cache import CacheRegion, make_region
 
-from blackbox.servers import Server
+from blackbox.routes import Cache
 
 BACKENDS = {
     "dogpile.cache.pymemcache": lambda name: {"url": [name]},
     "dogpile.cache.pylibmc": lambda name: {"url": [name]},
-    "dogpile.cache.memcached": lambda name: {"url": [name]},
+    "dogpile.cache.memcached": lambda name: {"url": ["unix:" * name.startswith("/") + name]},
 }
 CROWD = 12
 
 
 @pytest.fixture(params=BACKENDS, ids=lambda name: name.rsplit(".", 1)[1])
-def region(request: pytest.FixtureRequest, clean_server: Server) -> Callable[[], CacheRegion]:
+def region(request: pytest.FixtureRequest, cache: Cache) -> Callable[[], CacheRegion]:
     """Makes regions that share nothing but the server, as processes would."""
+    nodes = itertools.cycle(cache.nodes)
 
     def made() -> CacheRegion:
-        arguments = BACKENDS[request.param](clean_server.name)
+        arguments = BACKENDS[request.param](next(nodes).name)
         arguments |= {"distributed_lock": True, "lock_timeout": 30}
         return make_region().configure(request.param, expiration_time=60, arguments=arguments)
 

@@ -8,6 +8,7 @@ from collections.abc import Iterator
 import pytest
 
 from blackbox import forwarded
+from blackbox.routes import Cache, Route
 from blackbox.servers import CACHEDUMP_FLAGS, Server, kind_under_test
 from blackbox.waiting import wait_until
 from blackbox.wire import Connection
@@ -15,6 +16,9 @@ from blackbox.wire import Connection
 HEAD = rb"ts=\d+\.\d{1,6} gid=\d+ "
 META_LINE = rb"key=\S+ exp=-?\d+ la=\d+ cas=\d+ fetch=(?:yes|no) cls=\d+ size=\d+"
 IS_OLD = kind_under_test() == "memcached"  # Debian's 1.6.18 says no OK before a dump, and no flags in it.
+
+RESTRICTED = ("disable-watching = true", "disable-dumping = true", "disable-flush-all = true")
+WATCH_IS_SILENT = pytest.mark.xfail_near(reason="`watch` at a near node logs no request", raises=TimeoutError)
 
 
 def filled(server: Server) -> None:
@@ -96,14 +100,31 @@ def test_cachedump(start_server) -> None:
         assert connection.ask_line(b"stats cachedump\r\n") == b"CLIENT_ERROR bad command line"
 
 
+@pytest.mark.parametrize(
+    ("command", "end"),
+    [(b"lru_crawler metadump all", b"END"), (b"lru_crawler mgdump hash", b"EN"), (b"stats cachedump 1 0", b"END")],
+)
+@pytest.mark.skipif(IS_OLD, reason="it has other classes, and no mgdump")
+def test_a_dump_never_passes_a_filled_cache_off_as_empty(cache: Cache, command: bytes, end: bytes) -> None:
+    """A script that deletes the keys it finds would otherwise report success."""
+    filled(cache.nodes[0])
+    with cache.nodes[0].connect() as connection:
+        connection.send(command + b"\r\n")
+        if cache.is_near:
+            assert connection.read_line() == b"CLIENT_ERROR a near node owns no keys: ask each cache node"
+        else:
+            assert b"plain" in connection.read_until(end + b"\r\n")
+        assert connection.ask_line(b"mn\r\n") == b"MN"
+
+
 @pytest.fixture
-def actor(clean_server: Server) -> Iterator[Connection]:
-    with clean_server.connect() as connection:
+def actor(endpoint: Server) -> Iterator[Connection]:
+    with endpoint.connect() as connection:
         yield connection
 
 
 def watching(server: Server, what: bytes) -> Connection:
-    connection = server.connect()
+    connection = server.connect(timeout=5)
     assert connection.ask_line(b"watch " + what + b"\r\n") == b"OK"
     return connection
 
@@ -112,9 +133,11 @@ def watched_lines(watcher: Connection, count: int) -> list[bytes]:
     return [watcher.read_until(b"\n").rstrip(b"\r\n") for _ in range(count)]
 
 
-def test_watch_fetchers(clean_server: Server, actor: Connection) -> None:
+@WATCH_IS_SILENT
+def test_watch_fetchers(cache: Cache, actor: Connection) -> None:
     actor.set(b"w", b"12345")
-    watcher = watching(clean_server, b"fetchers")
+    cache.warm(b"w", b"absent")
+    watcher = watching(cache.nodes[0], b"fetchers")
     actor.get(b"w")
     actor.get(b"absent key"[:6])
     found, missed = watched_lines(watcher, 2)
@@ -123,8 +146,9 @@ def test_watch_fetchers(clean_server: Server, actor: Connection) -> None:
     watcher.close()
 
 
-def test_watch_mutations(clean_server: Server, actor: Connection) -> None:
-    watcher = watching(clean_server, b"mutations")
+@WATCH_IS_SILENT
+def test_watch_mutations(endpoint: Server, actor: Connection) -> None:
+    watcher = watching(endpoint, b"mutations")
     actor.set(b"w", b"12345", ttl=100)
     actor.ask_line(b"add w 0 0 1\r\nx\r\n")
     actor.ask_line(b"append w 0 0 1\r\nx\r\n")
@@ -168,50 +192,51 @@ def test_watch_evictions(start_server) -> None:
 
 @pytest.mark.skipif(IS_OLD, reason="memcached hangs up on a watcher that has closed its sending half")
 @pytest.mark.skipif(forwarded.is_asked_for(), reason="over TLS a client that has closed its half is gone")
-def test_watch_after_the_last_word(clean_server: Server, actor: Connection) -> None:
+@WATCH_IS_SILENT
+def test_watch_after_the_last_word(endpoint: Server, actor: Connection) -> None:
     """As `echo "watch fetchers" | nc` does: the client closes its sending half, and reads on."""
-    watcher = watching(clean_server, b"fetchers")
+    watcher = watching(endpoint, b"fetchers")
     watcher.socket.shutdown(socket.SHUT_WR)
     for number in range(3):
         time.sleep(0.2)
         actor.get(b"late%d" % number)
         (line,) = watched_lines(watcher, 1)
         assert b" key=late%d " % number in line
-    files = clean_server.open_file_count()
+    files = endpoint.open_file_count()
     watcher.close()
     # The node has nothing left to tell, and is told so by a reset when it does.
     actor.get(b"late")
-    wait_until(lambda: clean_server.open_file_count() < files, "the node hangs up, too")
+    wait_until(lambda: endpoint.open_file_count() < files, "the node hangs up, too")
 
 
-def test_a_watcher_that_hangs_up_frees_its_place(clean_server: Server) -> None:
+def test_a_watcher_that_hangs_up_frees_its_place(endpoint: Server) -> None:
     """Also where nothing happens that it could be told of."""
-    before = clean_server.open_file_count()
+    before = endpoint.open_file_count()
     for _ in range(3):
-        watchers = [watching(clean_server, b"evictions") for _ in range(15)]
+        watchers = [watching(endpoint, b"evictions") for _ in range(15)]
         for watcher in watchers:
             watcher.close()
-        wait_until(lambda: clean_server.open_file_count() <= before, "the node hangs up, too")
+        wait_until(lambda: endpoint.open_file_count() <= before, "the node hangs up, too")
 
 
-def test_watch_unknown_and_pipelined(clean_server: Server, actor: Connection) -> None:
+def test_watch_unknown_and_pipelined(actor: Connection) -> None:
     assert actor.ask_line(b"watch nosuchthing\r\n") == b"ERROR"
     assert actor.ask_line(b"mn\r\n") == b"MN"
 
 
-def test_watch_disabled(start_server) -> None:
-    with start_server("-W").connect() as connection:
+def test_watch_disabled(route: Route, start_server) -> None:
+    with route(lambda: start_server("-W"), *RESTRICTED).nodes[0].connect() as connection:
         assert connection.ask_line(b"watch fetchers\r\n") == b"CLIENT_ERROR watch commands not allowed"
 
 
-def test_dumps_disabled(start_server) -> None:
-    with start_server("-X").connect() as connection:
+def test_dumps_disabled(route: Route, start_server) -> None:
+    with route(lambda: start_server("-X"), *RESTRICTED).nodes[0].connect() as connection:
         assert connection.ask_line(b"stats cachedump 1 1\r\n") == b"CLIENT_ERROR stats cachedump not allowed"
         assert connection.ask_line(b"lru_crawler metadump all\r\n") == b"ERROR metadump not allowed"
 
 
-def test_flush_disabled(start_server) -> None:
-    with start_server("-F").connect() as connection:
+def test_flush_disabled(route: Route, start_server) -> None:
+    with route(lambda: start_server("-F"), *RESTRICTED).nodes[0].connect() as connection:
         assert connection.ask_line(b"flush_all\r\n") == b"CLIENT_ERROR flush_all not allowed"
 
 

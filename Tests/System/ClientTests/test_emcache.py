@@ -6,6 +6,7 @@ from collections.abc import Awaitable, Callable
 import emcache
 import pytest
 
+from blackbox.routes import Cache
 from blackbox.servers import Server
 from blackbox.waiting import wait_until
 from samples import BINARY_VALUES, TOO_LARGE, TOO_LONG_KEY
@@ -14,12 +15,13 @@ Body = Callable[[emcache.Client, emcache.MemcachedHostAddress], Awaitable[None]]
 
 
 @pytest.fixture
-def run(clean_server: Server) -> Callable[..., None]:
+def run(cache: Cache) -> Callable[..., None]:
     """Runs a test body with a client of its own."""
+    place = cache.nodes[0].address
+    address = emcache.MemcachedUnixSocketPath(place) if cache.is_near else emcache.MemcachedHostAddress(*place)
 
     def run_body(body: Body, **options: object) -> None:
         async def main() -> None:
-            address = emcache.MemcachedHostAddress("127.0.0.1", clean_server.port)
             client = await emcache.create_client([address], timeout=10.0, **options)
             try:
                 await asyncio.wait_for(body(client, address), 30)
@@ -122,6 +124,7 @@ def test_arithmetic_touch_delete(run: Callable) -> None:
     run(body)
 
 
+@pytest.mark.direct_only(reason="checks the flags and items of the node itself")
 def test_administration(run: Callable) -> None:
     async def body(client: emcache.Client, address: emcache.MemcachedHostAddress) -> None:
         assert await client.version(address)
@@ -136,14 +139,14 @@ def test_administration(run: Callable) -> None:
     run(body)
 
 
-def test_expiry(run: Callable, server: Server) -> None:
+def test_expiry(run: Callable, endpoint: Server) -> None:
     async def body(client: emcache.Client, _: object) -> None:
         await client.set(b"short", b"1", exptime=1)
         await client.set(b"past", b"1", exptime=-1)
         assert await client.get(b"past") is None
 
     run(body)
-    with server.connect() as connection:
+    with endpoint.connect() as connection:
         wait_until(lambda: connection.get(b"short") is None, "a TTL of one second to pass", 5)
 
 

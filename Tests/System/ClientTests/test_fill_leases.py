@@ -8,6 +8,7 @@ from contextlib import contextmanager
 import pytest
 
 from blackbox.pausing import pause, resume
+from blackbox.routes import Route
 from blackbox.servers import Server, kind_under_test
 from blackbox.timing import Timing
 from blackbox.wire import Connection
@@ -52,9 +53,10 @@ def readers(server: Server, count: int, request: bytes, end: bytes = b"\r\n") ->
             connection.close()
 
 
-@pytest.fixture(params=["1", "2"])
-def node(request: pytest.FixtureRequest, start_server: Callable[..., Server]) -> Server:
-    return start_server("-m", "64", "-t", request.param, "--fill-wait", "page:=20000")
+@pytest.fixture(params=["1", pytest.param("2", marks=pytest.mark.direct_only(reason="a near node has one thread"))])
+def node(request: pytest.FixtureRequest, route: Route, start_server: Callable[..., Server]) -> Server:
+    flags = ("-m", "64", "-t", request.param, "--fill-wait", "page:=20000")
+    return route(lambda: start_server(*flags), "fill-wait = page:=20000").nodes[0]
 
 
 def test_losers_get_the_value_when_it_is_stored(node: Server, timing: Timing) -> None:
@@ -165,8 +167,8 @@ def test_many_clients_that_wait_for_a_large_value_take_little_memory(start_serve
     assert server.peak_resident_bytes() < 200 << 20, f"{server.peak_resident_bytes() >> 20} MiB"
 
 
-def test_who_waits_no_longer_makes_room(start_server: Callable[..., Server]) -> None:
-    server = start_server("-m", "64", "-t", "1", "-c", "100")
+def test_who_waits_no_longer_makes_room(route: Route, start_server: Callable[..., Server]) -> None:
+    server = route(lambda: start_server("-m", "64", "-t", "1", "-c", "100"), "near nodes: conn-limit = 100").nodes[0]
     with server.connect() as winner:
         assert winner.ask_line(b"mg k N30 L60000\r\n") == b"HD W"
         for _ in range(300):
@@ -182,9 +184,8 @@ def test_who_waits_no_longer_makes_room(start_server: Callable[..., Server]) -> 
             assert connection.read_to_end() == b"VA 0 Z\r\n\r\n"
 
 
-def test_what_was_sent_behind_a_waiting_read_is_done(start_server: Callable[..., Server]) -> None:
-    server = start_server("-m", "64", "-t", "1")
-    with server.connect() as winner, server.connect() as connection:
+def test_what_was_sent_behind_a_waiting_read_is_done(node: Server) -> None:
+    with node.connect() as winner, node.connect() as connection:
         assert winner.ask_line(b"mg k N30 L60000\r\n") == b"HD W"
         connection.send(b"mg k v N30 P20000\r\nms b 1\r\nx\r\n")
         connection.finish()

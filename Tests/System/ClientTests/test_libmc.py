@@ -11,8 +11,8 @@ from samples import BINARY_VALUES, LONG_KEY, TOO_LARGE, TOO_LONG_KEY, ids
 
 
 @pytest.fixture
-def client(clean_server: Server) -> Iterator[libmc.Client]:
-    made = libmc.Client([clean_server.name])
+def client(endpoint: Server) -> Iterator[libmc.Client]:
+    made = libmc.Client([endpoint.name])
     made.config(libmc.MC_POLL_TIMEOUT, 10_000)
     yield made
     made.quit()
@@ -43,10 +43,10 @@ def test_types_by_flags(client: libmc.Client, value: object) -> None:
     assert client.get("t") == value
 
 
-def test_raw_flags(client: libmc.Client, server: Server) -> None:
+def test_raw_flags(client: libmc.Client, endpoint: Server) -> None:
     flags = 1 << 31  # No bit that names a type.
     assert client.set_raw("r", b"bytes", 0, flags)
-    with server.connect() as connection:
+    with endpoint.connect() as connection:
         assert connection.ask(b"get r\r\n", b"END\r\n") == b"VALUE r %d 5\r\nbytes\r\nEND\r\n" % flags
 
 
@@ -62,14 +62,14 @@ def test_pipelined_multi(client: libmc.Client) -> None:
     assert client.get_multi(list(values)) == {}
 
 
-def test_noreply(clean_server: Server) -> None:
-    client = libmc.Client([clean_server.name], noreply=True)
+def test_noreply(endpoint: Server) -> None:
+    client = libmc.Client([endpoint.name], noreply=True)
     client.config(libmc.MC_POLL_TIMEOUT, 10_000)
     for index in range(200):
         client.set(f"n{index}", str(index).encode())
     client.delete("n0")
     client.touch("n1", 100)
-    reader = libmc.Client([clean_server.name])
+    reader = libmc.Client([endpoint.name])
     wait_until(lambda: len(reader.get_multi([f"n{i}" for i in range(200)])) == 199, "200 sets and a delete")
     client.quit()
     reader.quit()
@@ -102,10 +102,10 @@ def test_delete_touch_expiry(client: libmc.Client) -> None:
     wait_until(lambda: client.get("short") is None, "a TTL of one second to pass", 5)
 
 
-def test_administration(client: libmc.Client, server: Server) -> None:
-    assert list(client.version()) == [server.name]
-    statistics = client.stats()[server.name]
-    assert int(statistics["pid"]) == server.process.pid
+def test_administration(client: libmc.Client, endpoint: Server) -> None:
+    assert list(client.version()) == [endpoint.name]
+    statistics = client.stats()[endpoint.name]
+    assert int(statistics["pid"]) == endpoint.process.pid
     client.set("k", 1)
     client.toggle_flush_all_feature(True)
     client.flush_all()

@@ -14,19 +14,23 @@ from meta_memcache import (
     SetMode,
     StalePolicy,
     Value,
-    connection_pool_factory_builder,
 )
+from meta_memcache.connection.pool import ConnectionPool
 
 from blackbox.servers import Server
 from blackbox.waiting import wait_until
 from samples import BINARY_VALUES, LONG_KEY, TOO_LARGE, ids
 
+NEEDS_SMALL_CAS = pytest.mark.direct_only(reason="the library drops CAS numbers over 32 bits, which every cluster has")
+
 
 @pytest.fixture
-def client(clean_server: Server) -> Iterator[CacheClient]:
+def client(endpoint: Server) -> Iterator[CacheClient]:
+    # The library's own sockets are for TCP only.
+    pool = ConnectionPool(endpoint.name, lambda: endpoint.connect(10).socket, initial_pool_size=1, max_pool_size=3)
     yield CacheClient.cache_client_from_servers(
-        servers=[ServerAddress("127.0.0.1", clean_server.port)],
-        connection_pool_factory_fn=connection_pool_factory_builder(recv_timeout=10),
+        servers=[ServerAddress(endpoint.name, 0)],
+        connection_pool_factory_fn=lambda _: pool,
     )
 
 
@@ -66,6 +70,7 @@ def test_keys(client: CacheClient, key: str | Key) -> None:
     assert client.get(key) is None
 
 
+@NEEDS_SMALL_CAS
 def test_multi(client: CacheClient) -> None:
     keys = [f"m{i}" for i in range(200)]
     for index, key in enumerate(keys):
@@ -76,6 +81,7 @@ def test_multi(client: CacheClient) -> None:
     assert len({cas for _, cas in with_cas.values()}) > 1
 
 
+@NEEDS_SMALL_CAS
 def test_compare_and_swap(client: CacheClient) -> None:
     client.set("k", "1", ttl=100)
     value, unique = client.get_cas("k")
@@ -144,6 +150,7 @@ def test_lease(client: CacheClient) -> None:
     assert client.get_or_lease("l", policy) == "filled"
 
 
+@NEEDS_SMALL_CAS
 def test_meta_flags(client: CacheClient) -> None:
     client.set("k", b"12345", ttl=100)
     flags = RequestFlags(

@@ -11,8 +11,8 @@ from samples import BINARY_VALUES, LONG_KEY, TOO_LARGE, ids
 
 
 @pytest.fixture
-def client(clean_server: Server) -> Iterator[pylibmc.Client]:
-    made = pylibmc.Client([clean_server.name], behaviors={"cas": True, "tcp_nodelay": True})
+def client(endpoint: Server) -> Iterator[pylibmc.Client]:
+    made = pylibmc.Client([endpoint.name], behaviors={"cas": True, "tcp_nodelay": True})
     yield made
     made.disconnect_all()
 
@@ -58,12 +58,12 @@ def test_multi(client: pylibmc.Client) -> None:
     assert client.get_multi(list(values), key_prefix="p:") == {}
 
 
-def test_noreply(clean_server: Server) -> None:
-    client = pylibmc.Client([clean_server.name], behaviors={"_noreply": True})
+def test_noreply(endpoint: Server) -> None:
+    client = pylibmc.Client([endpoint.name], behaviors={"_noreply": True})
     for index in range(500):
         client.set(f"n{index}", str(index))
     client.disconnect_all()
-    reader = pylibmc.Client([clean_server.name])
+    reader = pylibmc.Client([endpoint.name])
     wait_until(lambda: len(reader.get_multi([f"n{i}" for i in range(500)])) == 500, "500 sets to arrive")
 
 
@@ -114,19 +114,19 @@ def test_errors(client: pylibmc.Client) -> None:
         client.set("k" * 300, "1")
 
 
-def test_statistics_and_pool(client: pylibmc.Client, server: Server) -> None:
+def test_statistics_and_pool(client: pylibmc.Client, endpoint: Server) -> None:
     ((name, statistics),) = client.get_stats()
-    assert server.name.encode() in name and int(statistics["limit_maxbytes"]) == 64 << 20
-    assert int(statistics["pid"]) == server.process.pid  # libmemcached keeps 22 names of its own.
+    assert endpoint.name.encode() in name and int(statistics["limit_maxbytes"]) == 64 << 20
+    assert int(statistics["pid"]) == endpoint.process.pid  # libmemcached keeps 22 names of its own.
     pool = pylibmc.ClientPool(client, 4)
     with pool.reserve() as one:
         assert one.set("pooled", "1") and one.get("pooled") == "1"
 
 
 @pytest.mark.parametrize("distribution", ["consistent", "modula"])
-def test_distributions(clean_server: Server, distribution: str) -> None:
+def test_distributions(endpoint: Server, distribution: str) -> None:
     client = pylibmc.Client(
-        [clean_server.name],
+        [endpoint.name],
         behaviors={"distribution": distribution, "ketama": True}
         if distribution == "consistent"
         else {"distribution": distribution},

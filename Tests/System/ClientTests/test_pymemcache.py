@@ -19,8 +19,8 @@ from samples import BINARY_VALUES, LARGE, LONG_KEY, TOO_LARGE, TOO_LONG_KEY, ids
 
 
 @pytest.fixture
-def client(clean_server: Server) -> Iterator[Client]:
-    made = Client(clean_server.address, timeout=10, default_noreply=False)
+def client(endpoint: Server) -> Iterator[Client]:
+    made = Client(endpoint.address, timeout=10, default_noreply=False)
     yield made
     made.close()
 
@@ -44,8 +44,8 @@ def test_values_come_back(client: Client, value: bytes) -> None:
     assert client.get(LONG_KEY) == value
 
 
-def test_noreply_by_default(clean_server: Server) -> None:
-    client = Client(clean_server.address, timeout=10)
+def test_noreply_by_default(endpoint: Server) -> None:
+    client = Client(endpoint.address, timeout=10)
     assert client.set("n", "1") is True
     assert client.add("n", "2") is True  # Not known: no reply was asked for.
     assert client.append("n", "0") is True
@@ -63,17 +63,17 @@ def test_noreply_by_default(clean_server: Server) -> None:
     client.close()
 
 
-def test_flags_and_serialisers(clean_server: Server) -> None:
+def test_flags_and_serialisers(endpoint: Server) -> None:
     values = ["text", b"bytes", 42, 2**70, {"a": [1, 2]}, ("t", None), "grüße"]
-    client = Client(clean_server.address, timeout=10, serde=serde.pickle_serde, default_noreply=False)
+    client = Client(endpoint.address, timeout=10, serde=serde.pickle_serde, default_noreply=False)
     for index, value in enumerate(values):
         assert client.set(f"s{index}", value)
         assert client.get(f"s{index}") == value
-    compressed = Client(clean_server.address, timeout=10, serde=serde.compressed_serde, default_noreply=False)
+    compressed = Client(endpoint.address, timeout=10, serde=serde.compressed_serde, default_noreply=False)
     assert compressed.set("z", "long " * 10_000)
     assert compressed.get("z") == "long " * 10_000
     own = Client(
-        clean_server.address,
+        endpoint.address,
         timeout=10,
         default_noreply=False,
         serializer=lambda key, value: (json.dumps(value), 4_294_967_295),
@@ -147,6 +147,7 @@ def test_errors(client: Client) -> None:
     assert client.get("k") is None
 
 
+@pytest.mark.direct_only(reason="checks the flags and items of the node itself")
 def test_administration(client: Client) -> None:
     assert client.version().count(b".") >= 1
     statistics = client.stats()
@@ -158,10 +159,10 @@ def test_administration(client: Client) -> None:
     assert client.get("k") is None  # Reconnects.
 
 
-def test_pooled_and_hashed(clean_server: Server) -> None:
-    pooled = PooledClient(clean_server.address, max_pool_size=4, timeout=10, default_noreply=False)
+def test_pooled_and_hashed(endpoint: Server) -> None:
+    pooled = PooledClient(endpoint.address, max_pool_size=4, timeout=10, default_noreply=False)
     assert pooled.set("p", LARGE) and pooled.get("p") == LARGE
-    hashed = HashClient([clean_server.address], timeout=10, default_noreply=False, use_pooling=True)
+    hashed = HashClient([endpoint.address], timeout=10, default_noreply=False, use_pooling=True)
     assert hashed.set_many({"a": "1", "b": "2"}) == []
     assert hashed.get_many(["a", "b", "c"]) == {"a": b"1", "b": b"2"}
     pooled.close()

@@ -5,14 +5,19 @@ from collections.abc import Iterator
 import memcache
 import pytest
 
-from blackbox.servers import Server
+from blackbox.routes import Cache
 from blackbox.waiting import wait_until
 from samples import BINARY_VALUES, LARGE, LONG_KEY, TOO_LARGE, TOO_LONG_KEY, ids
 
 
 @pytest.fixture
-def client(clean_server: Server) -> Iterator[memcache.Client]:
-    made = memcache.Client([clean_server.name], cache_cas=True, socket_timeout=10, dead_retry=0)
+def address(cache: Cache) -> str:
+    return "unix:" * cache.is_near + cache.nodes[0].name
+
+
+@pytest.fixture
+def client(address: str) -> Iterator[memcache.Client]:
+    made = memcache.Client([address], cache_cas=True, socket_timeout=10, dead_retry=0)
     yield made
     made.disconnect_all()
 
@@ -100,14 +105,14 @@ def test_expiry(client: memcache.Client) -> None:
     wait_until(lambda: client.get("short") is None, "a TTL of one second to pass", 5)
 
 
-def test_errors(client: memcache.Client) -> None:
+def test_errors(client: memcache.Client, address: str) -> None:
     with pytest.raises(client.MemcachedKeyLengthError):
         client.set(TOO_LONG_KEY, 1)
     with pytest.raises(client.MemcachedKeyCharacterError):
         client.set("a b", 1)
     assert client.set("big", TOO_LARGE) == 0  # Refused by the client itself.
     unlimited = memcache.Client(
-        client.servers[0:0] or [str(s.address[0]) + f":{s.address[1]}" for s in client.servers],
+        [address],
         server_max_value_length=1 << 30,
         socket_timeout=10,
     )
@@ -116,6 +121,7 @@ def test_errors(client: memcache.Client) -> None:
     unlimited.disconnect_all()
 
 
+@pytest.mark.direct_only(reason="checks the flags and items of the node itself")
 def test_statistics(client: memcache.Client) -> None:
     client.set("k", "1")
     ((name, statistics),) = client.get_stats()

@@ -20,8 +20,8 @@ BAD = b"CLIENT_ERROR bad command line format"
         (b"ms %b 1 b q\r\nx\r\n", BAD),
     ],
 )
-def test_keys_that_are_too_long(server: Server, command: bytes, refusal: bytes) -> None:
-    with server.connect() as connection:
+def test_keys_that_are_too_long(endpoint: Server, command: bytes, refusal: bytes) -> None:
+    with endpoint.connect() as connection:
         connection.send(command % LONG + b"mn\r\n")
         assert connection.read_line() == refusal
         assert connection.read_line() == b"MN"

@@ -64,9 +64,9 @@ def test_list_of_meaningless_names_is_not_stale(reference: Server, group: str) -
     assert set(WITHOUT_MEANING[group]) <= set(named(reference, group))
 
 
-def test_order_of_general_statistics(server: Server, reference: Server) -> None:
+def test_order_of_general_statistics(endpoint: Server, reference: Server) -> None:
     """Shared names come in memcached's order: some readers take lines by position."""
-    expected, shown = list(reference.statistics()), list(server.statistics())
+    expected, shown = list(reference.statistics()), list(endpoint.statistics())
     shared = [name for name in expected if name in set(shown)]
     assert [name for name in shown if name in set(expected)] == shared
 
@@ -182,9 +182,10 @@ def test_settings_name_the_flags(start_server) -> None:
 
 
 @pytest.mark.skipif(not os.path.exists("/proc/self/status"), reason="reads /proc")
-def test_detail(clean_server: Server) -> None:
+@pytest.mark.xfail_near(reason="`stats detail` at a near node counts nothing", raises=AssertionError)
+def test_detail(endpoint: Server) -> None:
     """Counts by key prefix: `stats detail on`, `dump`, `off`."""
-    with clean_server.connect() as connection:
+    with endpoint.connect() as connection:
         assert connection.ask_line(b"stats detail on\r\n") == b"OK"
         connection.set(b"pre:a", b"1")
         connection.get(b"pre:a")

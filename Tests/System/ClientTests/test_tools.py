@@ -18,9 +18,9 @@ def run(*command: str) -> subprocess.CompletedProcess[bytes]:
 
 
 @pytest.fixture
-def tool(clean_server: Server) -> Callable[..., subprocess.CompletedProcess[bytes]]:
+def tool(endpoint: Server) -> Callable[..., subprocess.CompletedProcess[bytes]]:
     """Runs one of libmemcached's tools on the server."""
-    return lambda name, *arguments: run(name, f"--servers={clean_server.name}", *arguments)
+    return lambda name, *arguments: run(name, f"--servers={endpoint.name}", *arguments)
 
 
 def test_memccapable(clean_server: Server) -> None:
@@ -46,9 +46,9 @@ def test_copy_show_touch_remove(tool: Callable, tmp_path: Path) -> None:
     assert tool("memccat", "copied").returncode == 1
 
 
-def test_ping_flush(tool: Callable, clean_server: Server) -> None:
+def test_ping_flush(tool: Callable, endpoint: Server) -> None:
     assert tool("memcping").returncode == 0
-    with clean_server.connect() as connection:
+    with endpoint.connect() as connection:
         connection.set(b"k", b"v")
         assert tool("memcflush").returncode == 0
         assert connection.get(b"k") is None
@@ -66,6 +66,7 @@ def test_dump(start_server: Callable[..., Server]) -> None:
     assert set(done.stdout.split()) == keys
 
 
+@pytest.mark.direct_only(reason="checks the flags and items of the node itself")
 def test_statistics(tool: Callable, clean_server: Server) -> None:
     done = tool("memcstat")
     assert done.returncode == 0

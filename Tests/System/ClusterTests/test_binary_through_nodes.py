@@ -7,6 +7,7 @@ import pytest
 from blackbox import binary, binary_script
 from blackbox.binary import ask, drain, read, request, store
 from blackbox.cluster import ERRORS, Cluster
+from blackbox.routes import Cache, Route
 from blackbox.servers import Server
 from blackbox.waiting import wait_until
 from test_hot_copies import copy_reads
@@ -17,6 +18,11 @@ from test_pinned_keys import pin
 def cluster() -> Iterator[Cluster]:
     with Cluster([1, 1, 1], "--fill-wait", "page:=20000", *ERRORS, disks=False) as running:
         yield running
+
+
+@pytest.fixture
+def cache(route: Route) -> Cache:
+    return route("cluster", "fill-wait = page:=20000")
 
 
 @pytest.mark.parametrize("key", binary_script.KEYS, ids=lambda key: repr(key[:12]))
@@ -38,10 +44,10 @@ def test_pipelines_at_random(cluster: Cluster, number: int) -> None:
             binary_script.compare_at_random(ours, theirs, number, 200)
 
 
-def test_a_pipeline_keeps_its_order(cluster: Cluster) -> None:
+def test_a_pipeline_keeps_its_order(cache: Cache) -> None:
     # Those with a space travel in another form than the others.
     keys = [b"order%b%d" % (b" " * (number % 5 == 0), number) for number in range(300)]
-    with cluster.nodes[0].connect() as connection:
+    with cache.nodes[0].connect() as connection:
         assert drain(connection, *(store(binary.SETQ, key, key) for key in keys)) == []
         responses = drain(connection, *(request(binary.GETKQ, key, opaque=n) for n, key in enumerate(keys)))
         assert [(response.opaque, response.key, response.value) for response in responses] == [
@@ -49,8 +55,8 @@ def test_a_pipeline_keeps_its_order(cluster: Cluster) -> None:
         ]
 
 
-def test_flush_and_statistics(cluster: Cluster) -> None:
-    with cluster.nodes[0].connect() as connection:
+def test_flush_and_statistics(cache: Cache) -> None:
+    with cache.nodes[0].connect() as connection:
         for number in range(20):
             assert ask(connection, store(binary.SET, b"f%d" % number, b"x")).status == 0
         assert ask(connection, request(binary.FLUSH)).status == 0
@@ -59,11 +65,11 @@ def test_flush_and_statistics(cluster: Cluster) -> None:
         assert binary.statistics(connection, "cluster")["cluster_enabled"] == "1"
 
 
-def test_a_read_waits_for_what_another_client_fetches(cluster: Cluster) -> None:
+def test_a_read_waits_for_what_another_client_fetches(cache: Cache) -> None:
     """Holds for every owner of the key, and through every node."""
     for number in range(6):
         key = b"page:%d" % number
-        with cluster.nodes[0].connect() as first, cluster.nodes[1].connect() as second:
+        with cache.nodes[0].connect() as first, cache.nodes[1].connect() as second:
             assert ask(first, request(binary.GET, key)).status == binary.NOT_FOUND
             second.send(request(binary.GETK, key, opaque=7))
             assert ask(first, store(binary.SET, key, b"value")).status == 0
@@ -72,32 +78,32 @@ def test_a_read_waits_for_what_another_client_fetches(cluster: Cluster) -> None:
 
 
 @pytest.mark.parametrize("name", binary_script.ON_A_STUB)
-def test_what_nobody_has_filled_is_no_item(cluster: Cluster, name: str) -> None:
+def test_what_nobody_has_filled_is_no_item(cache: Cache, name: str) -> None:
     compose, status = binary_script.ON_A_STUB[name]
-    for number, node in enumerate(cluster.nodes):
+    for number, node in enumerate(cache.nodes):
         key = b"stub%d:%b" % (number, name.replace(" ", "-").encode())
-        with cluster.nodes[0].connect() as text, node.connect() as client:
+        with cache.nodes[0].connect() as text, node.connect() as client:
             assert text.ask_line(b"mg %b N30\r\n" % key) == b"HD W"
             assert ask(client, compose(key)).status == status
             value = text.get(key)
             assert value is not None and set(value) == set(b"1") if status == 0 else value is None
 
 
-def test_a_touch_leaves_the_right_to_refresh(cluster: Cluster) -> None:
+def test_a_touch_leaves_the_right_to_refresh(cache: Cache) -> None:
     for number in range(6):
         key = b"stale%d" % number
-        with cluster.nodes[0].connect() as connection, cluster.nodes[1].connect() as text:
+        with cache.nodes[0].connect() as connection, cache.nodes[1].connect() as text:
             assert ask(connection, store(binary.SET, key, b"v")).status == 0
             assert text.ask_line(b"md %b I\r\n" % key) == b"HD"
             assert ask(connection, binary.touch(binary.TOUCH, key, 100)).status == 0
             assert text.ask_line(b"mg %b\r\n" % key) == b"HD X W"
 
 
-def test_the_nodes_are_listed_by_each(cluster: Cluster) -> None:
+def test_the_nodes_are_listed_by_each(cache: Cache) -> None:
     key = b"AmazonElastiCache:cluster"
-    with cluster.nodes[0].connect() as text:
+    with cache.nodes[0].connect() as text:
         expected = text.get(key)
-    for node in cluster.nodes:
+    for node in cache.nodes:
         with node.connect() as client:
             response = ask(client, request(binary.GETK, key))
             assert (response.key, response.value) == (key, expected)

@@ -12,6 +12,7 @@ import pytest
 
 import suites
 from blackbox.cluster import Cluster
+from blackbox.routes import Cache, Route
 from blackbox.servers import LOGIN, REPOSITORY, Server
 from suites.targets import OwnOptions
 
@@ -44,6 +45,11 @@ BINARY_CLIENTS = {
 #: Where Debian has SASL's mechanisms: pylibmc brings a library that looks elsewhere.
 SASL_PATH = ":".join(map(str, Path("/usr/lib").glob("*/sasl2")))
 
+PLAIN_AND_LOGIN = [
+    pytest.param(0, id="plain"),
+    pytest.param(3, id="login", marks=pytest.mark.direct_only(reason="a near node logs in for its clients")),
+]
+
 
 @pytest.fixture(scope="module")
 def cluster(users: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
@@ -55,15 +61,20 @@ def cluster(users: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator[C
         yield running
 
 
+@pytest.fixture
+def cache(route: Route) -> Cache:
+    return route("cluster")
+
+
 def credentials(node: Server) -> list[str]:
     """The user and the password that a node wants, if any."""
     return node.login.decode().split(" ") if node.login else []
 
 
 @pytest.mark.parametrize("node", range(3))
-def test_perl_finds_each_value_under_its_key(cluster: Cluster, node: int) -> None:
+def test_perl_finds_each_value_under_its_key(cache: Cache, node: int) -> None:
     done = subprocess.run(
-        ["perl", "-e", PERL, cluster.nodes[node].name], capture_output=True, text=True, timeout=60, check=False
+        ["perl", "-e", PERL, cache.nodes[node].name], capture_output=True, text=True, timeout=60, check=False
     )
     assert (done.returncode, done.stdout) == (0, "0 lost, 0 wrong"), done.stderr
 
@@ -85,10 +96,10 @@ def test_integration_tests_of_pymemcache(cluster: Cluster) -> None:
     assert " passed" in done.stdout
 
 
-@pytest.mark.parametrize("node", [0, 3], ids=["plain", "login"])
+@pytest.mark.parametrize("node", PLAIN_AND_LOGIN)
 @pytest.mark.parametrize("client", BINARY_CLIENTS)
-def test_clients_of_the_binary_protocol(cluster: Cluster, client: str, node: int) -> None:
-    server = cluster.nodes[node]
+def test_clients_of_the_binary_protocol(cache: Cache, client: str, node: int) -> None:
+    server = cache.nodes[node]
     with server.connect() as connection:
         assert connection.ask_line(b"flush_all\r\n") == b"OK"
     done = subprocess.run(
@@ -104,9 +115,9 @@ def test_clients_of_the_binary_protocol(cluster: Cluster, client: str, node: int
     assert [verdict for verdict in verdicts if not verdict.startswith("ok ")] == [f"1..{len(verdicts) - 1}"]
 
 
-@pytest.mark.parametrize("node", [0, 3], ids=["plain", "login"])
-def test_python_binary_memcached(cluster: Cluster, node: int) -> None:
-    client = bmemcached.Client((cluster.nodes[node].name,), *credentials(cluster.nodes[node]))
+@pytest.mark.parametrize("node", PLAIN_AND_LOGIN)
+def test_python_binary_memcached(cache: Cache, node: int) -> None:
+    client = bmemcached.Client((cache.nodes[node].name,), *credentials(cache.nodes[node]))
     values = {f"b{number}": number for number in range(1000)}
     assert client.set_multi(values) == []
     assert client.get_multi(list(values)) == values

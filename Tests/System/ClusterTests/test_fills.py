@@ -6,6 +6,7 @@ from collections.abc import Iterator
 import pytest
 
 from blackbox.cluster import Cluster
+from blackbox.routes import Cache, Route
 from blackbox.timing import Timing
 from blackbox.waiting import wait_until
 from blackbox.wire import Connection
@@ -19,19 +20,24 @@ def cluster() -> Iterator[Cluster]:
         yield running
 
 
+@pytest.fixture
+def cache(route: Route) -> Cache:
+    return route("cluster", "fill-limit = 16", "fill-wait = page:=3000")
+
+
 def key_of(cluster: Cluster, owner: int, name: str) -> str:
     """A key that this node owns."""
     return next(key for key, node in cluster.owners([f"{name}{i}" for i in range(64)]).items() if node == owner)
 
 
-def test_losers_wait_at_their_own_nodes(cluster: Cluster, timing: Timing) -> None:
-    key = key_of(cluster, 0, f"wait-{timing}")
-    winner = cluster.nodes[1].connect()
+def test_losers_wait_at_their_own_nodes(cache: Cache, timing: Timing) -> None:
+    key = key_of(cache.cluster, 0, f"wait-{timing}")
+    winner = cache.nodes[1].connect()
     assert winner.ask_line(f"mg {key} N30 L60000\r\n".encode()) == b"HD W"
-    losers = [node.connect() for node in cluster.nodes for _ in range(5)]
+    losers = [node.connect() for node in cache.nodes for _ in range(5)]
     for loser in losers:
         loser.send(f"mg {key} v N30 P30000\r\n".encode())
-    with cluster.nodes[0].connect() as probe:
+    with cache.nodes[0].connect() as probe:
         assert probe.ask_line(f"mg {key} v N30\r\n".encode()) == b"VA 0 Z"
     assert winner.ask_line(f"ms {key} 5\r\nvalue\r\n".encode()) == b"HD"
     stored = time.monotonic()
@@ -45,11 +51,11 @@ def test_losers_wait_at_their_own_nodes(cluster: Cluster, timing: Timing) -> Non
 
 @pytest.mark.timed
 @pytest.mark.parametrize("home", [0, 1], ids=["through the owner", "through another node"])
-def test_a_lease_ends_with_its_client(cluster: Cluster, home: int) -> None:
-    key = key_of(cluster, 0, f"gone{home}-")
-    winner = cluster.nodes[home].connect()
+def test_a_lease_ends_with_its_client(cache: Cache, home: int) -> None:
+    key = key_of(cache.cluster, 0, f"gone{home}-")
+    winner = cache.nodes[home].connect()
     assert winner.ask_line(f"mg {key} N30 L60000\r\n".encode()) == b"HD W"
-    with cluster.nodes[2].connect() as next_one:
+    with cache.nodes[2].connect() as next_one:
         next_one.send(f"mg {key} v N30 P30000\r\n".encode())
         winner.close()
         begin = time.monotonic()
@@ -57,12 +63,12 @@ def test_a_lease_ends_with_its_client(cluster: Cluster, home: int) -> None:
         assert time.monotonic() - begin < 2
 
 
-def test_classic_clients_wait_through_any_node(cluster: Cluster) -> None:
-    keys = [key_of(cluster, owner, f"page:{owner}-") for owner in range(3)]
+def test_classic_clients_wait_through_any_node(cache: Cache) -> None:
+    keys = [key_of(cache.cluster, owner, f"page:{owner}-") for owner in range(3)]
     for key in keys:
-        with cluster.nodes[1].connect() as first:
+        with cache.nodes[1].connect() as first:
             assert first.ask(f"get {key}\r\n".encode(), b"END\r\n") == b"END\r\n"
-            others = [node.connect() for node in cluster.nodes]
+            others = [node.connect() for node in cache.nodes]
             for other in others:
                 other.send(f"get {key}\r\n".encode())
             assert first.ask_line(f"set {key} 3 0 4\r\nbody\r\n".encode()) == b"STORED"
@@ -72,13 +78,14 @@ def test_classic_clients_wait_through_any_node(cluster: Cluster) -> None:
 
 
 @pytest.mark.parametrize("classic", [False, True], ids=["meta", "classic"])
-def test_reads_that_wait_behind_each_other_get_their_own_values(cluster: Cluster, classic: bool) -> None:
+def test_reads_that_wait_behind_each_other_get_their_own_values(cache: Cache, classic: bool) -> None:
     """The node that is asked holds copies of the first key, whose item has just gone."""
-    first, second = key_of(cluster, 0, f"copied{classic}-"), key_of(cluster, 0, f"page:{classic}-")
-    owner, holder = cluster.nodes[:2]
+    first, second = key_of(cache.cluster, 0, f"copied{classic}-"), key_of(cache.cluster, 0, f"page:{classic}-")
+    owner, holder = cache.nodes[:2]
     store(owner, b"old", first)
-    pin(owner, first, 2)
-    wait_until(lambda: has_copies(holder, first, 2), "it has copies")
+    if not cache.is_near:
+        pin(owner, first, 2)
+        wait_until(lambda: has_copies(holder, first, 2), "it has copies")
     before = copy_reads(holder)
     wait_until(lambda: read(holder, first) == value(b"old", first) and copy_reads(holder) > before, "a copy answers")
     assert ask(owner, f"delete {first}\r\n".encode()) == b"DELETED\r\n"
@@ -130,11 +137,11 @@ def test_a_lost_node_becomes_a_queue() -> None:
             assert 0 < won <= 2 * 16, f"{won} of {len(lost)}"
 
 
-def test_the_longest_keys_may_be_waited_for_through_any_node(cluster: Cluster) -> None:
+def test_the_longest_keys_may_be_waited_for_through_any_node(cache: Cache) -> None:
     for owner in range(3):
         names = ("page:" + "x" * 240 + str(number) for number in range(64))
-        key = next(name for name in names if cluster.owner(name) == owner).encode()
-        for node in cluster.nodes:
+        key = next(name for name in names if cache.cluster.owner(name) == owner).encode()
+        for node in cache.nodes:
             with node.connect() as connection:
                 assert connection.set(key, b"value") == b"STORED"
                 assert connection.get(key) == b"value"

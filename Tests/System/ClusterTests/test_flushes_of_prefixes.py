@@ -7,6 +7,7 @@ import pytest
 
 from blackbox.cluster import Cluster, run_kiln
 from blackbox.faults import add, await_balance
+from blackbox.routes import Cache, Route
 from blackbox.waiting import wait_until
 from blackbox.wire import Connection
 from test_hot_copies import KEY, await_copies, crowd, store
@@ -23,6 +24,11 @@ def trio() -> Iterator[Cluster]:
             assert node.is_running(), f"a node died: {node.log()[-2000:]}"
 
 
+@pytest.fixture
+def cache(route: Route) -> Cache:
+    return route("trio", "wildcard-delete = true")
+
+
 def fill(connection: Connection) -> None:
     connection.send(b"".join(b"set %b 0 0 1\r\nv\r\n" % key for key in KEYS))
     assert {connection.read_line() for _ in KEYS} == {b"STORED"}
@@ -32,10 +38,11 @@ def left(connection: Connection) -> int:
     return connection.ask(b"get " + b" ".join(KEYS) + b"\r\n", b"END\r\n").count(b"VALUE ")
 
 
-def test_every_node_has_done_it_when_it_is_answered(trio: Cluster) -> None:
-    with trio.nodes[0].connect() as first, trio.nodes[1].connect() as second, trio.nodes[2].connect() as third:
+def test_every_node_has_done_it_when_it_is_answered(cache: Cache) -> None:
+    with cache.nodes[0].connect() as first, cache.nodes[1].connect() as second, cache.nodes[2].connect() as third:
         for request, count in ((b"kiln flush user:1*", 450), (b"delete user:*", 0), (b"md user:2* q\r\nmn", 950)):
             fill(first)
+            cache.warm(*KEYS[::10])
             head = second.ask_line(request + b"\r\n")
             if head.startswith(b"VALUE "):
                 second.read_until(b"END\r\n")
@@ -85,13 +92,13 @@ def test_a_node_that_comes_later_knows_it(trio: Cluster) -> None:
                 assert other.ask(b"get " + names + b"\r\n", b"END\r\n") == b"END\r\n"
 
 
-def test_usage_is_that_of_all_nodes(trio: Cluster) -> None:
-    with trio.nodes[0].connect() as connection:
+def test_usage_is_that_of_all_nodes(cache: Cache) -> None:
+    with cache.nodes[0].connect() as connection:
         assert connection.ask_line(b"flush_all\r\n") == b"OK"
         fill(connection)
 
     def answer(*words: str) -> dict:
-        done = run_kiln("usage", *words, "-o", "json", "--server", trio.nodes[1].name)
+        done = run_kiln("usage", *words, "-o", "json", "--server", cache.nodes[1].name)
         assert (done.returncode, done.stderr) == (0, ""), done
         return json.loads(done.stdout)
 
@@ -101,6 +108,20 @@ def test_usage_is_that_of_all_nodes(trio: Cluster) -> None:
     assert sorted(part["prefix"] for part in whole["parts"]) == sorted(f"user:{user}:" for user in range(20))
     assert all(40 <= part["items"] <= 60 for part in whole["parts"]), whole
     assert whole["silent"] == []
-    table = run_kiln("usage", "user:", "--server", trio.nodes[2].name).stdout
+    table = run_kiln("usage", "user:", "--server", cache.nodes[2].name).stdout
     assert table.startswith("keys"), table
     assert "user:7:*" in table
+
+
+@pytest.mark.xfail_near(reason="`kiln usage` overlooks the reads that copies answer", raises=AssertionError)
+def test_usage_counts_repeated_hits(cache: Cache) -> None:
+    keys = [b"sale:%d" % number for number in range(10)]
+    with cache.nodes[0].connect() as connection:
+        assert {connection.set(key, b"v") for key in keys} == {b"STORED"}
+        cache.warm(*keys)
+
+        def shows_hits() -> bool:
+            connection.ask(b"get %b\r\n" % b" ".join(keys * 10), b"END\r\n")
+            return cache.nodes[1].verb("usage sale:")["hits_per_s"] > 50
+
+        wait_until(shows_hits, lambda: str(cache.nodes[1].verb("usage sale:")), 10)

@@ -1,6 +1,7 @@
 """Tests the reports on a cluster's hot keys, which are the same from every node."""
 
 import json
+import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 
@@ -8,6 +9,7 @@ import pytest
 
 from blackbox.cluster import Cluster, Node, run_kiln
 from blackbox.pausing import pause, resume
+from blackbox.routes import Route
 from blackbox.timing import Timing
 from blackbox.waiting import wait_until
 from test_hot_copies import KEY, ask, await_copies, crowd, store
@@ -261,3 +263,40 @@ def read_often(node: Node) -> bool:
             connection.send(f"get {KEY}\r\n".encode())
             assert connection.read_until(b"END\r\n").startswith(b"VALUE ")
     return True
+
+
+@pytest.mark.xfail_near(reason="`kiln why` advises a near node to the clients of one", raises=AssertionError)
+def test_why_advises_a_near_node_only_to_clients_without_one(route: Route) -> None:
+    """A hot page is cached for one second. Its only client reads it at the owner, or through a near node."""
+    cache, key = route("trio"), b"page:sale"
+    owner = cache.cluster.owner(key.decode())
+    with cache.nodes[owner].connect() as client:
+
+        def why() -> dict:
+            if client.get(key) is None:
+                assert client.set(key, b"v", ttl=1) == b"STORED"
+            client.ask(b"get %b\r\n" % key * 300 + b"mn\r\n", b"MN\r\n")
+            return cache.nodes[owner - 1].why(key.decode())
+
+        wait_until(lambda: why()["state"] == "hot", "the key is hot", 60)
+        if cache.is_near:
+            end = time.monotonic() + 15  # Advice comes 2 s after the key has become hot.
+            wait_until(lambda: why()["advice"] or time.monotonic() > end, "the time has passed", 60)
+            assert time.monotonic() > end, why()["advice"]
+        else:
+            wait_until(lambda: "near node" in (why()["advice"] or ""), "a near node is advised", 60)
+
+
+def test_why_counts_repeated_reads(route: Route) -> None:
+    cache, key = route("trio"), b"repeated"
+    with cache.nodes[0].connect() as client:
+        assert client.set(key, b"v") == b"STORED"
+        cache.warm(key)
+
+        def is_counted() -> bool:
+            client.ask(b"get %b\r\n" % key * 100 + b"mn\r\n", b"MN\r\n")
+            why = cache.nodes[1].why(key.decode())
+            assert why["owner"] == cache.cluster.nodes[cache.cluster.owner(key.decode())].name
+            return why["reads_per_s"] > 100
+
+        wait_until(is_counted, "the reads are counted", 60)

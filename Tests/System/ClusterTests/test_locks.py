@@ -8,6 +8,7 @@ from collections.abc import Iterator
 import pytest
 
 from blackbox.cluster import Cluster, Node
+from blackbox.routes import Cache, Route
 from blackbox.servers import Server
 from blackbox.timing import Timing
 from blackbox.waiting import wait_until
@@ -20,6 +21,11 @@ def trio() -> Iterator[Cluster]:
         yield cluster
         for node in cluster.nodes:
             assert node.is_running(), f"a node died: {node.log()[-2000:]}"
+
+
+@pytest.fixture
+def cache(route: Route) -> Cache:
+    return route("trio")
 
 
 @pytest.fixture(scope="module", autouse=True)
@@ -69,7 +75,7 @@ def begin(node: Node, line: str, name: str, watcher: Node) -> Connection:
     return connection
 
 
-def test_one_holder_at_a_time_through_any_node(trio: Cluster) -> None:
+def test_one_holder_at_a_time_through_any_node(cache: Cache) -> None:
     counter = {"holders": 0, "most": 0, "last": 0, "taken": 0}
     guard = threading.Lock()
     problems: list[str] = []
@@ -91,7 +97,7 @@ def test_one_holder_at_a_time_through_any_node(trio: Cluster) -> None:
                 if answer != "HD":
                     problems.append(answer)
 
-    threads = [threading.Thread(target=work, args=(node,)) for node in trio.nodes for _ in range(3)]
+    threads = [threading.Thread(target=work, args=(node,)) for node in cache.nodes for _ in range(3)]
     for thread in threads:
         thread.start()
     for thread in threads:
@@ -101,11 +107,11 @@ def test_one_holder_at_a_time_through_any_node(trio: Cluster) -> None:
     assert counter["most"] == 1
 
 
-def test_who_came_first_is_first_and_only_its_connection_waits(trio: Cluster, timing: Timing) -> None:
-    with trio.nodes[0].connect() as holder:
+def test_who_came_first_is_first_and_only_its_connection_waits(cache: Cache, timing: Timing) -> None:
+    with cache.nodes[0].connect() as holder:
         held = token(say(holder, "ml queue T30"))
-        waiters = [begin(trio.nodes[n % 3], "ml queue T30 W20000", "queue", trio.nodes[0]) for n in range(6)]
-        with trio.nodes[1].connect() as other:
+        waiters = [begin(cache.nodes[n % 3], "ml queue T30 W20000", "queue", cache.nodes[0]) for n in range(6)]
+        with cache.nodes[1].connect() as other:
             assert say(other, "set beside 0 0 1\r\nx") == "STORED"
             assert say(other, "ml queue T5") == "NS", "who does not wait is told at once"
         for waiter in waiters:
@@ -122,21 +128,21 @@ def test_who_came_first_is_first_and_only_its_connection_waits(trio: Cluster, ti
         waiter.close()
 
 
-def test_a_wait_ends_in_time(trio: Cluster, timing: Timing) -> None:
-    with trio.nodes[0].connect() as holder, trio.nodes[1].connect() as other:
+def test_a_wait_ends_in_time(cache: Cache, timing: Timing) -> None:
+    with cache.nodes[0].connect() as holder, cache.nodes[1].connect() as other:
         held = token(say(holder, "ml timed T30"))
         start = time.monotonic()
         assert say(other, "ml timed T5 W400") == "NS"
         assert 0.35 < time.monotonic() - start < timing.pick(idle=1.5, loaded=10)
-        wait_until(lambda: waiting(trio.nodes[0], "timed") == 0, "nobody waits")
+        wait_until(lambda: waiting(cache.nodes[0], "timed") == 0, "nobody waits")
         assert say(holder, f"mu timed C{held}") == "HD"
 
 
-def test_a_lock_ends_without_renewal_and_lasts_with_it(trio: Cluster, timing: Timing) -> None:
-    with trio.nodes[0].connect() as holder, trio.nodes[1].connect() as other:
+def test_a_lock_ends_without_renewal_and_lasts_with_it(cache: Cache, timing: Timing) -> None:
+    with cache.nodes[0].connect() as holder, cache.nodes[1].connect() as other:
         seconds = timing.pick(idle=1, loaded=3)
         held = token(say(holder, f"ml short T{seconds}"))
-        waiter = begin(trio.nodes[2], f"ml short T{seconds} W20000", "short", trio.nodes[0])
+        waiter = begin(cache.nodes[2], f"ml short T{seconds} W20000", "short", cache.nodes[0])
         for number in range(6):
             time.sleep(timing.pick(idle=0.4, loaded=0.6))  # Less than its time, and six of them are more.
             renewed = time.monotonic()
@@ -151,13 +157,13 @@ def test_a_lock_ends_without_renewal_and_lasts_with_it(trio: Cluster, timing: Ti
         waiter.close()
 
 
-def test_a_closed_connection_gives_up_its_place_and_its_lock_in_time(trio: Cluster, timing: Timing) -> None:
-    holder = trio.nodes[0].connect()
+def test_a_closed_connection_gives_up_its_place_and_its_lock_in_time(cache: Cache, timing: Timing) -> None:
+    holder = cache.nodes[0].connect()
     token(say(holder, f"ml gone T{timing.pick(idle=2, loaded=4)}"))
-    absent = begin(trio.nodes[1], "ml gone T60 W30000", "gone", trio.nodes[0])
-    patient = begin(trio.nodes[2], "ml gone T60 W30000", "gone", trio.nodes[0])
+    absent = begin(cache.nodes[1], "ml gone T60 W30000", "gone", cache.nodes[0])
+    patient = begin(cache.nodes[2], "ml gone T60 W30000", "gone", cache.nodes[0])
     absent.close()
-    wait_until(lambda: waiting(trio.nodes[0], "gone") == 1, "its place is free")
+    wait_until(lambda: waiting(cache.nodes[0], "gone") == 1, "its place is free")
     holder.close()
     start = time.monotonic()
     held = token(patient.read_line().decode())
@@ -166,14 +172,14 @@ def test_a_closed_connection_gives_up_its_place_and_its_lock_in_time(trio: Clust
     patient.close()
 
 
-def test_a_client_that_says_no_more_waits_for_its_lock(trio: Cluster) -> None:
+def test_a_client_that_says_no_more_waits_for_its_lock(cache: Cache) -> None:
     """As `echo "ml ..." | nc` does: it closes its sending half, and reads on."""
-    with trio.nodes[0].connect() as holder:
+    with cache.nodes[0].connect() as holder:
         held = token(say(holder, "ml half T60"))
-        patient = begin(trio.nodes[1], "ml half T60 W30000", "half", trio.nodes[0])
+        patient = begin(cache.nodes[1], "ml half T60 W30000", "half", cache.nodes[0])
         patient.socket.shutdown(socket.SHUT_WR)
         time.sleep(0.5)
-        assert waiting(trio.nodes[0], "half") == 1
+        assert waiting(cache.nodes[0], "half") == 1
         assert say(holder, f"mu half C{held}") == "HD"
         following = token(patient.read_line().decode())
         assert patient.read_to_end() == b""
@@ -181,20 +187,20 @@ def test_a_client_that_says_no_more_waits_for_its_lock(trio: Cluster) -> None:
         assert say(holder, f"mu half C{following}") == "HD"
 
 
-def test_last_words_give_a_lock_back(trio: Cluster) -> None:
+def test_last_words_give_a_lock_back(cache: Cache) -> None:
     """A program ends as soon as it has sent them, and reads no answer."""
     for number in range(20):
-        with trio.nodes[number % 3].connect() as holder:
+        with cache.nodes[number % 3].connect() as holder:
             held = token(say(holder, "ml last T3600 W10000"))
             holder.send(f"mu last C{held}\r\n".encode())
-    with trio.nodes[0].connect() as connection:
-        wait_until(lambda: "last" not in {lock["name"] for lock in trio.nodes[0].verb("locks")["locks"]}, "it is free")
+    with cache.nodes[0].connect() as connection:
+        wait_until(lambda: "last" not in {lock["name"] for lock in cache.nodes[0].verb("locks")["locks"]}, "it is free")
         assert say(connection, f"mu last C{held}") == "NF"
 
 
-def test_a_repeated_request_gives_the_same_token(trio: Cluster) -> None:
+def test_a_repeated_request_gives_the_same_token(cache: Cache) -> None:
     name = "0f" * 15
-    with trio.nodes[0].connect() as first, trio.nodes[1].connect() as second:
+    with cache.nodes[0].connect() as first, cache.nodes[1].connect() as second:
         answer = say(first, f"ml again T30 O{name}")
         assert answer.endswith(f" O{name}")
         assert say(second, f"ml again T30 O{name}") == answer
@@ -202,8 +208,8 @@ def test_a_repeated_request_gives_the_same_token(trio: Cluster) -> None:
         assert say(first, f"mu again C{token(answer)}") == "HD"
 
 
-def test_what_makes_no_sense_is_refused(trio: Cluster) -> None:
-    with trio.nodes[0].connect() as connection:
+def test_what_makes_no_sense_is_refused(cache: Cache) -> None:
+    with cache.nodes[0].connect() as connection:
         for line in ["ml", "mu x", "ml x T0", "ml x T86401", "ml x W3600001", "ml x Z1", "ml x T1 T1"]:
             assert say(connection, line).startswith(("CLIENT_ERROR", "ERROR")), line
         for line in [f"ml {'x' * 251} T1", f"ml x T1 O{'o' * 32}", "ml x C5 W100", "mu x C", "mu x C5 T1"]:
@@ -274,15 +280,16 @@ def test_a_minority_refuses(mortal: Cluster, timing: Timing) -> None:
         assert following > held, "nothing is left of what was refused"
 
 
-def test_a_former_holders_write_is_refused_through_any_node(trio: Cluster) -> None:
-    with trio.nodes[0].connect() as former, trio.nodes[1].connect() as present:
+def test_a_former_holders_write_is_refused_through_any_node(cache: Cache) -> None:
+    with cache.nodes[0].connect() as former, cache.nodes[1].connect() as present:
         old = token(say(former, "ml fenced T1"))
         assert say(former, f"ms fenced-item 3 G{old}\r\nold") == "HD"
         # It stands still for longer than its time, and somebody else has the lock.
         new = token(say(present, "ml fenced T30 W20000"))
         assert new > old
+        cache.warm(b"fenced-item")
         assert say(present, f"ms fenced-item 3 G{new}\r\nnew") == "HD"
-        for node in trio.nodes:
+        for node in cache.nodes:
             with node.connect() as late:
                 assert say(late, f"ms fenced-item 3 G{old}\r\nold") == "EX"
                 assert late.ask(b"get fenced-item\r\n", b"END\r\n").split(b"\r\n")[1] == b"new"

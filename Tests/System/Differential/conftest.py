@@ -29,5 +29,5 @@ def server() -> Iterator[Server]:
 
 
 @pytest.fixture
-def comparison(reference: Server, server: Server) -> Comparison:
-    return Comparison(Runner(reference.address), Runner(server.address))
+def comparison(reference: Server, endpoint: Server) -> Comparison:
+    return Comparison(Runner(reference.address), Runner(endpoint.address))

@@ -15,8 +15,8 @@ KEYS = [b"a", b"bb", b"key:3", b"k" * 250, b"n1", b"n2", b"caf\xc3\xa9", b"stale
 
 _PLACEHOLDER = re.compile(rb"<<cas (\d+) (\d+)>>")
 
-#: Sent where no CAS number has been seen yet: no server hands it out.
-UNSEEN_CAS = b"1234567890123"
+#: Sent where no CAS number has been seen yet: it is above any that a server hands out, which matters to `ms` with `I`.
+UNSEEN_CAS = b"9000000000000000000"
 
 
 def cas_placeholder(key_index: int, age: int) -> bytes:

@@ -6,7 +6,7 @@
 import json
 import re
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
@@ -85,7 +85,7 @@ def load(name: str) -> list[Recorded]:
 class Replayer:
     """Sends recorded lines to the server at ``address``, one at a time."""
 
-    def __init__(self, address: tuple[str, int]):
+    def __init__(self, address: tuple[str, int] | str):
         self.address = address
         self.connection = Connection(address)
 
@@ -118,6 +118,17 @@ class Replayer:
             self.connection.close()
             self.connection = Connection(self.address)
             return getattr(closed, "received", b"") + CLOSED
+
+
+class DeletingReplayer(Replayer):
+    """Deletes each word of the previous line as a key, because a cluster takes too long for thousands of flushes."""
+
+    _words: Sequence[bytes] = ()
+
+    def empty(self, recorded: Recorded) -> None:
+        for flags in (b"q", b"q b"):
+            self._ask(b"".join(b"md %b %b\r\n" % (word, flags) for word in self._words))
+        self._words = [recorded.key, *recorded.line.split(b"\r\n")[0].split(b" ")[1:3]]
 
 
 def masked(reply: bytes) -> bytes:

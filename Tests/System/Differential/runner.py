@@ -32,7 +32,7 @@ class Outcome:
 class Runner:
     """Runs programs on one server, each from an empty cache on new connections."""
 
-    def __init__(self, address: tuple[str, int]):
+    def __init__(self, address: tuple[str, int] | str):
         self.address = address
 
     @cached_property

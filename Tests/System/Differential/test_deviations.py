@@ -80,10 +80,10 @@ def reference() -> Iterator[Server]:
 
 
 @pytest.mark.parametrize("example", examples(), ids=lambda example: example.what[:50])
-def test_example(reference: Server, server: Server, example: Example) -> None:
+def test_example(reference: Server, endpoint: Server, example: Example) -> None:
     if kind_under_test() == "memcached":
         pytest.skip("the page says how Kiln differs")
-    with server.connect() as connection:
+    with endpoint.connect() as connection:
         check(connection, example, example.kiln)
     if Runner(reference.address).version >= NEWEST:
         with reference.connect() as connection:

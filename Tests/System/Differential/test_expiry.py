@@ -4,6 +4,7 @@ import time
 
 import pytest
 
+from blackbox.routes import Route
 from blackbox.servers import Server, kind_under_test
 from blackbox.waiting import wait_until
 from blackbox.wire import Connection
@@ -57,8 +58,8 @@ def lifetimes(server: Server) -> dict[str, tuple[float, float]]:
 
 
 @pytest.mark.slow
-def test_items_end_in_time(reference: Server, server: Server) -> None:
-    expected, shown = lifetimes(reference), lifetimes(server)
+def test_items_end_in_time(reference: Server, endpoint: Server) -> None:
+    expected, shown = lifetimes(reference), lifetimes(endpoint)
     for name, (_, seconds) in ENDINGS.items():
         (least, most), (low, high) = expected[name], shown[name]
         assert low - most <= 1.2 and least - high <= 1.2, f"{name}: {shown[name]}, memcached {expected[name]}"
@@ -66,11 +67,12 @@ def test_items_end_in_time(reference: Server, server: Server) -> None:
 
 
 @pytest.mark.slow
-def test_delayed_flush(start_server) -> None:
+def test_delayed_flush(route: Route, start_server) -> None:
     """`flush_all 2`: everything stored until then is gone then, and what comes later stays."""
-    server = start_server("-m", "64", "-t", "1")
-    with server.connect() as connection:
+    cache = route(lambda: start_server("-m", "64", "-t", "1"))
+    with cache.nodes[0].connect() as connection, cache.nodes[1].connect() as other:
         connection.set(b"before", b"1")
+        cache.warm(b"before")
         began = time.monotonic()
         assert connection.ask_line(b"flush_all 2\r\n") == b"OK"
         connection.set(b"between", b"1")
@@ -88,6 +90,7 @@ def test_delayed_flush(start_server) -> None:
         wait_until(flushed, "the flush", 6)
         assert time.monotonic() - began >= 0.9 and seen - began <= 3.2
         assert connection.get(b"between") is None
+        assert other.get(b"before") is None
 
         def stays() -> bool:  # memcached flushes what is stored within the second of the flush, too.
             connection.set(b"after", b"1")
@@ -96,7 +99,7 @@ def test_delayed_flush(start_server) -> None:
         wait_until(stays, "new items to stay", 3)
 
 
-def test_ttls_beyond_the_clock(reference: Server, server: Server) -> None:
+def test_ttls_beyond_the_clock(reference: Server, endpoint: Server) -> None:
     """Relative up to 30 days, absolute above, negative at once, and no wrap at 2^31 or 2^32."""
     times = [
         0,
@@ -122,7 +125,7 @@ def test_ttls_beyond_the_clock(reference: Server, server: Server) -> None:
         stored = connection.ask(b"set ttl 0 %d 1\r\nx\r\nmn\r\n" % ttl, b"MN\r\n")
         return stored + connection.ask_line(b"mg ttl\r\n")
 
-    expected, shown = replies(reference), replies(server)
+    expected, shown = replies(reference), replies(endpoint)
     if kind_under_test() == "kiln":  # A refused time: memcached also reads the block as a command.
         for reply in (expected, shown):
             for ttl, answer in reply.items():

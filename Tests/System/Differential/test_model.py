@@ -1,12 +1,14 @@
 """Random commands on three connections against a model: a dictionary and memcached's rules."""
 
 import os
+from collections.abc import Sequence
 from dataclasses import dataclass
 
 from hypothesis import HealthCheck, settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, rule
 
+from blackbox.routes import Cache
 from blackbox.servers import Server
 from blackbox.wire import Connection
 
@@ -39,7 +41,7 @@ class Entry:
 class CacheMachine(RuleBasedStateMachine):
     """Every rule sends one command on one of three connections and predicts the reply."""
 
-    server: Server
+    nodes: Sequence[Server]
 
     def __init__(self) -> None:
         super().__init__()
@@ -48,7 +50,7 @@ class CacheMachine(RuleBasedStateMachine):
 
     @initialize()
     def connect(self) -> None:
-        self.connections = [self.server.connect() for _ in range(3)]
+        self.connections = [node.connect() for node in self.nodes]
         assert self.connections[0].ask_line(b"flush_all\r\n") == b"OK"
 
     def teardown(self) -> None:
@@ -181,8 +183,8 @@ def number_in(value: bytes) -> int | None:
     return int(digits)
 
 
-def test_model(server: Server) -> None:
-    CacheMachine.server = server
+def test_model(cache: Cache) -> None:
+    CacheMachine.nodes = cache.nodes
     case = CacheMachine.TestCase
     case.settings = settings(
         max_examples=EXAMPLES,

@@ -39,10 +39,9 @@ EXPECTED: dict[str, tuple[bytes, bytes]] = {
 
 
 @pytest.mark.parametrize("name", EXPECTED)
-def test_reply(server: Server, name: str) -> None:
+def test_reply(endpoint: Server, name: str) -> None:
     request, expected = EXPECTED[name]
-    with server.connect() as connection:
-        assert connection.ask_line(b"flush_all\r\n") == b"OK"
+    with endpoint.connect() as connection:
         reply = connection.ask(request + b"mn\r\n", b"MN\r\n").removesuffix(b"MN\r\n")
     assert reply == expected
 

@@ -5,8 +5,9 @@ from collections.abc import Callable
 
 import pytest
 
-from blackbox.servers import Server, kind_under_test
-from recorded_replies import CLOSED, Answer, Recorded, Replayer, load
+from blackbox.routes import Cache
+from blackbox.servers import kind_under_test
+from recorded_replies import CLOSED, Answer, DeletingReplayer, Recorded, Replayer, load
 from test_deviations import PAGE
 
 pytestmark = pytest.mark.skipif(kind_under_test() == "memcached", reason="Debian's memcached is older")
@@ -44,10 +45,11 @@ def swallows_block(recorded: Recorded, answer: Answer) -> bool:
 
 
 @pytest.mark.parametrize("name", ["memcached-1.6.45.jsonl", "memcached-1.6.45-stores.jsonl"])
-def test_recorded_replies(server: Server, name: str) -> None:
+def test_recorded_replies(cache: Cache, name: str) -> None:
     lines = load(name)
     others, rows = 0, Counter[str]()
-    for recorded, answer in Replayer(server.address).answers(lines):
+    replayer = DeletingReplayer if cache.is_near else Replayer
+    for recorded, answer in replayer(cache.nodes[0].address).answers(lines):
         if answer.agrees(recorded) or recorded.line in LEFT_BEHIND:
             continue
         if recorded.block_runs:

@@ -16,6 +16,7 @@ import pytest
 from pymemcache.client.base import Client
 
 from blackbox.certificates import Authority, tls_options
+from blackbox.routes import Route
 from blackbox.servers import Server, kiln_binary
 from blackbox.timing import Timing
 from blackbox.waiting import wait_until
@@ -25,6 +26,9 @@ PLAIN = "bob:se:cret\nann:x y\n"
 REFUSED = b"CLIENT_ERROR authentication failure"
 UNKNOWN = b"CLIENT_ERROR unauthenticated"
 FORBIDDEN = b"CLIENT_ERROR this user may not do that"
+SHOP = "account = shop prefix=shop:"
+#: A near node allows these, because it has only the data of its own account.
+ABOUT_THE_NODE = (b"stats settings", b"stats detail on", b"lru_crawler disable", b"watch evictions")
 
 
 def hashed(user: str, password: str, *options: str) -> str:
@@ -183,8 +187,9 @@ def test_rights(guarded: Server) -> None:
         assert owner.get(b"r") == b"1"
 
 
-def test_a_prefix_is_all_there_is(guarded: Server) -> None:
-    with guarded.connect() as owner, log_in(guarded, b"shop s") as shop:
+def test_a_prefix_is_all_there_is(route: Route) -> None:
+    cache = route("guarded", SHOP)
+    with cache.nodes[0].connect() as owner, cache.log_in(b"shop s") as shop:
         owner.set(b"other", b"1")
         assert shop.set(b"shop:a", b"2") == b"STORED"
         assert shop.get(b"shop:a") == b"2"
@@ -197,12 +202,9 @@ def test_a_prefix_is_all_there_is(guarded: Server) -> None:
             b"md other q",
             b"mg other v q",
             b"ms other 1 q\r\nx",
-            b"stats settings",
-            b"stats detail on",
-            b"lru_crawler disable",
-            b"watch evictions",
             b"kiln hotkeys",
             b"kiln members",
+            *(() if cache.is_near else ABOUT_THE_NODE),
         ):
             assert shop.ask_line(request + b"\r\n") == FORBIDDEN, request
         assert shop.ask_line(b"mg c2hvcDph v b\r\n") == b"VA 1"
@@ -251,14 +253,27 @@ def test_a_prefix_sees_and_flushes_its_own_keys_alone(shared: Server) -> None:
 
         wait_until(is_told, lambda: f"its statistics are of its own keys: {shop.statistics()}")
         assert "curr_connections" not in shop.statistics()
-        usage = json.loads(shop.ask(b"kiln usage\r\n", b"END\r\n").split(b"\r\n")[1])
-        assert (usage["prefix"], usage["items"]) == ("shop:", 10)
-        assert shop.ask_line(b"kiln usage other\r\n").startswith(b"CLIENT_ERROR ")
-        assert shop.ask_line(b"kiln flush other*\r\n").startswith(b"CLIENT_ERROR ")
-        assert shop.ask_line(b"flush_all 100\r\n").startswith(b"CLIENT_ERROR ")
         assert shop.ask_line(b"flush_all\r\n") == b"OK"
         assert dumped(owner) == {b"other%d" % number for number in range(30)}
         assert dumped(shop) == set()
+
+
+def test_a_prefix_flushes_and_counts_its_own_keys(route: Route) -> None:
+    cache = route("shared", SHOP)
+    with cache.nodes[0].connect() as owner, cache.log_in(b"shop s") as shop:
+        assert owner.set(b"other", b"1") == shop.set(b"shop:a", b"2") == b"STORED"
+        cache.warm(b"other", b"shop:a")
+        assert [shop.get(b"shop:a") for _ in range(3)] == [b"2"] * 3
+
+        def usage() -> tuple[str, int]:
+            answer = json.loads(shop.ask(b"kiln usage\r\n", b"END\r\n").split(b"\r\n")[1])
+            return answer["prefix"], answer["items"]
+
+        wait_until(lambda: usage() == ("shop:", 1), lambda: str(usage()))
+        for request in (b"kiln usage other", b"kiln flush other*", b"flush_all 100", b"ml other"):
+            assert shop.ask_line(request + b"\r\n").startswith(b"CLIENT_ERROR "), request
+        assert shop.ask_line(b"flush_all\r\n") == b"OK"
+        assert [shop.get(b"shop:a"), owner.get(b"shop:a"), owner.get(b"other")] == [None, None, b"1"]
 
 
 def test_a_prefix_is_told_no_counts_where_nobody_counts(tmp_path: Path) -> None:

@@ -1,6 +1,6 @@
 """libmemcached's tools with `--binary`.
 
-Arguments: HOST:PORT, and a user and a password where the server wants them.
+Arguments: HOST:PORT or a socket's path, and a user and a password where the server wants them.
 """
 
 import re
@@ -47,7 +47,8 @@ with Checks() as check, tempfile.TemporaryDirectory() as folder:
         check(f"memcslap {test}", lambda load=load: run("memcslap", *load)[0], 0)
     run("memccp", str(file))
     check("memcflush", lambda: (run("memcflush")[0], run("memccat", "copied")[0]), (0, 1))
-    if not login:
+    # memccapable can neither log in nor use a Unix socket.
+    if not login and not server.startswith("/"):
         host, port = server.split(":")
         command = ["memccapable", "-h", host, "-p", port, "-b"]
         done = subprocess.run(command, capture_output=True, text=True, timeout=120, check=False)

@@ -1,6 +1,6 @@
 <?php
 /* php-memcached by the binary protocol, and PHP's sessions in it; prints the Test Anything Protocol.
-   Arguments: HOST:PORT, and a user and a password where the server wants them. */
+   Arguments: HOST:PORT or a socket's path, and a user and a password where the server wants them. */
 
 [, $server, $user, $password] = $argv + [2 => '', 3 => ''];
 ob_start(); // A session begins before anything is printed.
@@ -13,7 +13,7 @@ function check(string $name, $found, $expected): void
     echo $found === $expected ? "ok $number - $name\n" : "not ok $number - $name: " . json_encode($found) . "\n";
 }
 
-[$host, $port] = explode(':', $server);
+[$host, $port] = explode(':', $server) + [1 => 0];
 $cache = new Memcached();
 $cache->setOption(Memcached::OPT_BINARY_PROTOCOL, true);
 if ($user !== '') {
