@@ -164,7 +164,10 @@ let package = Package(
             ], settings: optimisedUnlessQuick + switched),
         module(
             "Node/NodeMemory",
-            ["Platform", "Primitives", "Storage", "NearRegion", "NodeTransport", "CLinux", logging]),
+            [
+                "Platform", "Primitives", "Storage", "NearRegion", "NodeTransport", "CLinux",
+                logging,
+            ]),
         module(
             "Node/NodeViews",
             [

@@ -155,8 +155,8 @@ extension TextFile {
             throw TextProblem(reason: "other users can read it: chmod 600 \(path)")
         }
         let tooLarge = TextProblem(reason: "it has more than \(limitBytes) bytes")
-        // The library reads only regular files.
-        guard status.st_mode & S_IFMT == S_IFREG else {
+        // The library reads only regular files, and traps on some that have four bytes (Swift 6.3).
+        guard status.st_mode & S_IFMT == S_IFREG, status.st_size != 4 else {
             var bytes: [UInt8] = []
             guard try !read(descriptor, count: limitBytes + 1, into: &bytes) else { throw tooLarge }
             return bytes

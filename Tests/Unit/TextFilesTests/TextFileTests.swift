@@ -64,10 +64,11 @@ import Testing
         #expect(Array(TextFile.bare(Array(text.utf8)[...])) == Array(bare.utf8))
     }
 
-    /// Windows-1252, UTF-16 without a mark, and UTF-16 that is cut short.
+    /// Windows-1252, UTF-16 without a mark, UTF-16 that is cut short, and bytes that are no text.
     @Test(
         arguments: [
-            [0x63, 0xE9], [0x61, 0, 0x0A, 0], [0, 0x61], [0xFF, 0xFE, 0x61], [0xFF, 0xFE, 0, 0xD8],
+            [0x63, 0xE9], [0x61, 0, 0x0A, 0], [0, 0x61], [0xFF, 0xFE, 0x61],
+            [0xFF, 0xFE, 0x61, 0, 0, 0xD8], [0, 0, 0, 0xFE],
         ] as [[UInt8]], [false, true])
     func whatCannotBeReadIsRefused(_ bytes: [UInt8], _ isPipe: Bool) {
         #expect(throws: TextProblem.notText) { try Self.read(bytes, isPipe: isPipe) }
