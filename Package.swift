@@ -137,9 +137,8 @@ let package = Package(
             "Node/NodeTransport",
             [
                 "Platform", "Primitives", "Storage", "Placement", "SWIM", "Raft", "Coherence",
-                "ControlPlane",
-                "MemcacheProtocol", "Routing", "TLS", "TextFiles", "Handover", "CLinux", "COpenSSL",
-                logging,
+                "ControlPlane", "MemcacheProtocol", "Routing", "TLS", "TextFiles", "Handover",
+                "CLinux", "COpenSSL", logging,
             ], settings: optimisedUnlessQuick + switched),
         module(
             "Tools/ToolClient", ["Platform", "Primitives", "MemcacheProtocol", "TLS", "CLinux"]),
@@ -148,9 +147,7 @@ let package = Package(
             "Tools/LoadGenerator",
             [
                 "ToolClient", "Platform", "Primitives", "MemcacheProtocol", "Placement", "TLS",
-                "TextFiles",
-                "CLinux",
-                "CIntrinsics", "CNearClient",
+                "TextFiles", "CLinux", "CIntrinsics", "CNearClient",
                 .product(name: "DequeModule", package: "swift-collections"),
                 .product(name: "Histogram", package: "hdrhistogram-swift"),
             ]),
@@ -158,9 +155,8 @@ let package = Package(
             "Node/NodeControl",
             [
                 "Platform", "Primitives", "MemcacheProtocol", "Storage", "HotKeys", "Placement",
-                "SWIM", "Raft",
-                "Coherence", "ControlPlane", "ClientLearning", "Routing", "TLS", "NodeTransport",
-                "CLinux", logging,
+                "SWIM", "Raft", "Coherence", "ControlPlane", "ClientLearning", "Routing", "TLS",
+                "NodeTransport", "CLinux", logging,
             ], settings: optimisedUnlessQuick + switched),
         module(
             "Node/NodeMemory",
@@ -180,15 +176,13 @@ let package = Package(
             "Tools/Console",
             [
                 "ToolClient", "LoadGenerator", "Platform", "Primitives", "HotKeys", "TLS",
-                "TextFiles",
-                "CLinux",
+                "TextFiles", "CLinux",
             ], settings: unoptimised),
         module(
             "Node/CacheNode",
             [
                 "Platform", "Primitives", "MemcacheProtocol", "Storage", "HotKeys", "Placement",
-                "Raft",
-                "Coherence", "NearRegion", "DataPlane", "ControlPlane", "Routing", "TLS",
+                "Raft", "Coherence", "NearRegion", "DataPlane", "ControlPlane", "Routing", "TLS",
                 "TextFiles", "NodeTransport", "NodeControl", "NodeMemory", "NodeViews", "CLinux",
                 "COpenSSL", "CIntrinsics", "Handover", "ClientLearning", logging,
             ]),
