@@ -7,9 +7,11 @@ from contextlib import ExitStack
 import pytest
 
 from blackbox.certificates import Authority
-from blackbox.cluster import run_kiln
+from blackbox.cluster import Cluster, Node, run_kiln
 from blackbox.guests import Guest, SecureCluster
+from blackbox.region import Client
 from blackbox.servers import Server
+from blackbox.waiting import wait_until
 
 
 @pytest.mark.parametrize(
@@ -17,7 +19,8 @@ from blackbox.servers import Server
     [
         ("near", "kiln near cache1"),
         ("near 127.0.0.1:99999", "separated by commas"),
-        ("near OWNER --join OWNER", "--join is for members"),
+        ("near --join OWNER", "replace join with servers"),
+        ("near OWNER --join OWNER", "replace join with servers"),
         ("near OWNER --cluster-key-file ABSENT", "--cluster-key-file is for members"),
         ("near OWNER --backup session:*", "--backup is for members"),
         ("near OWNER --flash ABSENT:64M", "--flash is for members"),
@@ -28,7 +31,7 @@ from blackbox.servers import Server
         ("near OWNER --account shop --password-file ABSENT", "--password-file ABSENT"),
         ("near OWNER --account shop --password-file EMPTY", "no password"),
         ("near OWNER --ca-file ABSENT", "ABSENT"),
-        ("near --join OWNER --account shop", "--account requires --servers"),
+        ("serve --account shop", "--account requires --servers"),
         ("serve --servers OWNER", "is for `kiln near`"),
     ],
 )
@@ -37,6 +40,16 @@ def test_a_setting_that_cannot_work_stops_the_start(owner, tmp_path, words, mess
     values = {"OWNER": owner.name, "ABSENT": str(tmp_path / "absent"), "EMPTY": str(tmp_path / "empty")}
     done = run_kiln(*(values.get(word, word) for word in words.split()), "-s", str(tmp_path / "s"))
     assert done.returncode > 0 and message.replace("ABSENT", values["ABSENT"]) in done.stderr, done
+
+
+def test_a_member_without_keys_says_that_it_shares_no_memory(tmp_path):
+    path = tmp_path / "member.sock"
+    flags = ("-t", "1", "--weight", "0", "-s", str(path), "--peer-listen", "127.0.0.1:0")
+    with Cluster([1]) as cluster, Node(*flags, "--join", cluster.nodes[0].peer) as member, Client(path) as client:
+        wait_until(lambda: client.ask(b"set key 0 0 1\r\n1\r\n") == b"STORED\r\n", member.log, 60)
+        line, files = client.ask_region()
+        assert line.startswith(b"SERVER_ERROR kiln: ") and not files
+        assert "shares no memory at its Unix socket" in member.log()
 
 
 def test_the_log_says_why_a_server_is_of_no_use(owner, reference, tmp_path):
