@@ -193,7 +193,8 @@ def test_near_members_become_clients_and_are_told_how(monkeypatch: pytest.Monkey
     key.touch(0o600)
     key.write_text(os.urandom(32).hex())
     step = "replace join with servers"
-    with Cluster([1, 1], *PATIENT, "--cluster-key-file", str(key), "--backup", "session:*") as cluster, ExitStack() as stack:
+    shared = (*PATIENT, "--cluster-key-file", str(key), "--backup", "session:*")
+    with Cluster([1, 1], *shared) as cluster, ExitStack() as stack:
         owner = cluster.nodes[0]
 
         def start_near(name: str, settings: str, *flags: str | Path) -> Guest:
