@@ -87,13 +87,6 @@ extension Command {
         default: nil
         }
     }
-
-    /// Returns true if the command adds, updates or removes a near node that owns no keys.
-    func concernsNearNode(in topology: Topology?) -> Bool {
-        var member = newcomer
-        if case .remove(let id, _, _) = self { member = topology?.members.first { $0.id == id } }
-        return member.map { $0.isNear && $0.weight == 0 } ?? false
-    }
 }
 
 /// The reason why a member was removed.

@@ -23,14 +23,11 @@ extension ControlPlaneInstance {
         guard !isGoverning else { return }
         changeVotersIfUrgent(topology, at: now, &effects)
         guard !isGoverning else { return }
-        // Near nodes come and go in large numbers, so changes that keys wait for come first.
         let urgent =
-            removal(topology, ofNear: false, at: now) ?? earlyRemoval(topology, at: now)
-            ?? discarding(at: now) ?? arrival(topology, ofNear: false, at: now)
+            removal(topology, at: now) ?? earlyRemoval(topology, at: now)
+            ?? discarding(at: now) ?? arrival(topology, at: now)
             ?? newAddresses(topology) ?? nextStep(topology, at: now) ?? backupRoleChange(topology)
         if let command = urgent ?? witnessChange(topology, at: now)
-            ?? arrival(topology, ofNear: true, at: now)
-            ?? removal(topology, ofNear: true, at: now)
             ?? arrangement(topology, at: now) ?? crossingStep(topology, at: now)
             ?? nextHandOff(topology, at: now) ?? sweptFlushes(topology, at: now)
         {
@@ -81,9 +78,9 @@ extension ControlPlaneInstance {
     /// Returns a command to remove a member that has left, died or gone too long without a lease.
     ///
     /// A member is removed only after its last lease has expired.
-    private mutating func removal(_ topology: Topology, ofNear: Bool, at now: Instant) -> Command? {
+    private mutating func removal(_ topology: Topology, at now: Instant) -> Command? {
         guard let leaderState, now >= leaderState.nextRemoval else { return nil }
-        for member in topology.members where ofNear == (member.isNear && member.weight == 0) {
+        for member in topology.members {
             // Never remove the last member that owns keys. It gets a new lease when it returns.
             let isOnlyOwner = !topology.members.contains { $0.id != member.id && $0.weight > 0 }
             guard let departure = departure(of: member, leaderState, at: now), !isOnlyOwner else {
@@ -99,15 +96,11 @@ extension ControlPlaneInstance {
             if !isCondemned {
                 self.leaderState?.pendingRemovals.append((member.id, member.bootID))
             }
-            guard now >= leaderState.end(of: member.id) else { continue }
-            if ofNear {
-                // Only a node with the latest table gets a lease, so let all nodes keep up.
-                guard leaderState.spreadEpoch(topology.epoch, at: now) == topology.epoch else {
-                    continue
-                }
-                return .remove(member.id, bootID: member.bootID, departure)
+            guard now >= leaderState.end(of: member.id), !isDeferred(member, topology, at: now)
+            else { continue }
+            if member.mayOwnKeys {
+                self.leaderState?.nextRemoval = now.advanced(by: Self.removalInterval)
             }
-            self.leaderState?.nextRemoval = now.advanced(by: Self.removalInterval)
             return .remove(member.id, bootID: member.bootID, departure)
         }
         return nil
@@ -148,12 +141,9 @@ extension ControlPlaneInstance {
     }
 
     /// Returns a command to add a node, or to update one whose metadata has changed.
-    private func arrival(_ topology: Topology, ofNear: Bool, at now: Instant) -> Command? {
-        // Only a node with the latest table gets a lease, so new near nodes wait while an
-        // owner is late in renewing its lease.
-        let admitsNew = !ofNear || !isOwnersLeaseEnding(topology, at: now)
+    private func arrival(_ topology: Topology, at now: Instant) -> Command? {
         for known in [swim.myself] + swim.members where known.status == .alive {
-            guard known.metadata.isNear == ofNear, var member = Member(known) else { continue }
+            guard var member = Member(known) else { continue }
             member.weight = weight(of: member, topology)
             member.heirOf = heritage(of: member, topology)
             // An outdated table may not show that this node's address must discard its items first.
@@ -172,7 +162,7 @@ extension ControlPlaneInstance {
                 {
                     continue
                 }
-            } else if !admitsNew {
+            } else if isDeferred(member, topology, at: now) {
                 continue
             }
             // These checks take longest, so they follow those that skip the unchanged members.
@@ -200,15 +190,6 @@ extension ControlPlaneInstance {
             guard case .command(let bytes)? = raft.entry(at: index)?.payload else { return nil }
             // An unreadable entry stops the node when it is applied.
             return try? Command(protobuf: bytes)
-        }
-    }
-
-    /// Returns true if a regular member's lease has less than half of its time left.
-    private func isOwnersLeaseEnding(_ topology: Topology, at now: Instant) -> Bool {
-        let soon = now.advanced(by: .milliseconds(settings.leaseMilliseconds / 2))
-        return topology.members.contains { member in
-            guard !member.isNear, let end = leaderState?.entry(member.id)?.end else { return false }
-            return now < end && end < soon
         }
     }
 

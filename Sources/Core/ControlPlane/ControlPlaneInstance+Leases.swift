@@ -23,11 +23,9 @@ extension ControlPlaneInstance {
         let leader = raft.leader ?? restart.previousLeader
         guard state.topology != nil || identity.isVoteVoid, let leader else { return }
         // Ask more often while waiting for permission to serve newly gained arcs. The interval
-        // grows with the cluster's size, to limit the load on the leader. Near nodes count only
-        // for each other.
+        // grows with the cluster's size, to limit the load on the leader.
         if let topology = state.topology, settled.epoch < installedEpoch {
-            let size = topology.members.count { member.isNear || !$0.isNear }
-            let hurry = settings.unsettledAskMilliseconds * max(4, size) / 4
+            let hurry = settings.unsettledAskMilliseconds * max(4, topology.members.count) / 4
             // Clients wait for an early removal to be settled, and have little time left.
             let pause = awaitsConfirmation ? hurry / 4 : hurry
             askAt = now.advanced(by: .milliseconds(min(pause, settings.leaseAskMilliseconds)))
@@ -174,9 +172,9 @@ extension ControlPlaneInstance {
     mutating func receive(
         _ request: LeaseRequest, from sender: NodeID, at now: Instant, _ effects: inout [Effect]
     ) {
-        // All members may ask at the same heartbeat. Near nodes leave a part of the limit to the
+        // All members may ask at the same heartbeat. Near members leave a part of the limit to the
         // nodes whose keys depend on a lease.
-        let spare = isNear(sender) ? settings.requestLimit * 7 / 8 : settings.requestLimit
+        let spare = isNearLearner(sender) ? settings.requestLimit * 7 / 8 : settings.requestLimit
         let limit = (state.topology?.members.count ?? 0) + spare
         guard leaderState != nil, tickets.count < limit else { return }
         let isNamed =

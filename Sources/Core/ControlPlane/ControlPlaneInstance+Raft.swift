@@ -277,8 +277,7 @@ extension ControlPlaneInstance {
     ) -> Outcome {
         let (before, pins, overrides) = (state.topology, state.pins, state.operatorOverrides)
         let outcome = state.apply(command)
-        let isNear = command.concernsNearNode(in: before)
-        note(command, isNear: isNear, at: now)
+        note(command, at: now)
         if let member = command.newcomer {
             if outcome == .unchanged(.impossible) {
                 leaderState?.refused.append(member)
@@ -289,16 +288,14 @@ extension ControlPlaneInstance {
         } else if case .remove = command {
             leaderState?.refused = []
         }
-        if !isNear {
-            handOffs.note(command, patience: .milliseconds(settings.returnMilliseconds), at: now)
-        }
+        handOffs.note(command, patience: .milliseconds(settings.returnMilliseconds), at: now)
         if let before, let after = state.topology, before.epoch != after.epoch {
             // A node that is back before its removal has kept no client waiting for longer.
             let isBack =
                 if case .remove(let node, let bootID, .died) = command {
                     hasHeir(node, bootID: bootID)
                 } else { false }
-            if !isNear, !isBack {
+            if !isBack {
                 quarantines.note(command, isListed: before.placement.clientsChooseNode, at: now)
             }
             settled.add(before, after)
@@ -326,15 +323,14 @@ extension ControlPlaneInstance {
 
     /// Records removed members, because the routing table does not list them and this server needs
     /// them if it becomes the leader.
-    private mutating func note(_ command: Command, isNear: Bool, at now: Instant) {
+    private mutating func note(_ command: Command, at now: Instant) {
         switch command {
         case .remove(let node, let bootID, let departure):
             removedMembers.removeAll { $0.id == node }
-            if removedMembers.count >= settings.requestLimit {
-                removedMembers.remove(at: removedMembers.firstIndex(where: \.isNear) ?? 0)
-            }
-            removedMembers.append((node, bootID, departure, isNear))
+            if removedMembers.count >= settings.requestLimit { removedMembers.removeFirst() }
+            removedMembers.append((node, bootID, departure))
             if departure == .forgotten { forget(node) }
+            if departure != .left { forgetLostNearMember(node, bootID: bootID) }
         case .join(let member), .admit(let member):
             forgotten.removeAll { $0 == member.id }
             leaderState?.welcome(member.id, bootID: member.bootID, at: now)

@@ -176,7 +176,7 @@ public struct ControlPlaneInstance: Sendable {
     var reopening = Reopening()
     var restart: OwnRestart
     /// Recently removed members, with their boot IDs and the reasons.
-    var removedMembers: [(id: NodeID, bootID: UInt64, departure: Departure, isNear: Bool)] = []
+    var removedMembers: [(id: NodeID, bootID: UInt64, departure: Departure)] = []
     /// Members removed by `kiln forget`.
     public internal(set) var forgotten: [NodeID] = []
     var foundingSteps = FoundingSteps()
@@ -245,7 +245,7 @@ public struct ControlPlaneInstance: Sendable {
         // The inherited items may have missed a flush that the log no longer lists, if the previous
         // process died before its shards saw that flush.
         if member.heirOf != 0, state.flushes.forgotten > knownFlush { flushing.gaps = 1 }
-        lease.isReopening = !member.isNear
+        lease.isReopening = true
         effects.append(.leaseChanged(lease))
         if let topology = state.topology {
             settled.begin(at: topology)

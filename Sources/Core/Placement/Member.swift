@@ -55,13 +55,13 @@ public struct Member: Hashable, Sendable {
     public var zone: String
     /// The address for clients.
     ///
-    /// Tables need one for every member, so a near node without a client port repeats ``peer``.
+    /// Tables need one for every member, so one without a TCP port for clients repeats ``peer``.
     public var client: NodeAddress
     /// The address for other nodes.
     public var peer: NodeAddress
     /// The address of the member's admin pages, if it serves them.
     public var http: NodeAddress?
-    /// True for a near node, which serves only programs on its own machine.
+    /// True for a near node that joined as a member, up to 0.5.0 (`Earlier/NearMembers.swift`).
     public var isNear = false
     /// The newest protocol version that the member supports.
     ///

@@ -191,19 +191,6 @@ public struct RoutingTable: Sendable {
 
     /// Returns the owner of the arc with this index, as an index into the topology's members.
     public func owner(ofArc index: Int) -> Int { Int(slots[index].route.owner) }
-
-    /// For each member, true if this node keeps a link to it.
-    ///
-    /// Two near nodes that own no keys have no requests for each other, so they are not linked. A
-    /// node that the table does not list owns no keys either.
-    public var linkedMembers: [Bool] {
-        var mayOwn = topology.members.map { !$0.isNear || $0.weight > 0 }
-        if ownIndex.map({ !mayOwn[$0] }) ?? true {
-            for arc in 0..<arcCount { mayOwn[owner(ofArc: arc)] = true }
-        }
-        let linksAll = ownIndex.map { mayOwn[$0] } ?? false
-        return mayOwn.indices.map { $0 != ownIndex && (linksAll || mayOwn[$0]) }
-    }
 }
 
 extension RoutingTable {

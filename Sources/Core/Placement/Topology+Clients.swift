@@ -59,7 +59,7 @@ extension Topology {
     /// The nodes that clients may connect to.
     ///
     /// Under ketama, clients place keys using this list, so members that own no keys are left out.
-    /// With other placements, only near nodes are left out.
+    /// With other placements, only near members are left out.
     public var clientNodes: [ClientNode] { clientNodes(withNear: false) }
 
     private func clientNodes(withNear: Bool) -> [ClientNode] {
@@ -77,18 +77,6 @@ extension Topology {
             else { return ClientNode(member.client, address: host) }
             return ClientNode(member.client, address: known.address)
         }
-    }
-
-    /// Returns the version number of the client node list for the cluster `identifier`.
-    ///
-    /// A cluster with an odd identifier was created by a release that used the epoch as this
-    /// number. Such a cluster keeps using the epoch, because a client that queries nodes of both
-    /// releases must never see the number decrease.
-    public func clientListNumber(ofCluster identifier: UInt64) -> UInt64 {
-        guard identifier.isMultiple(of: 2) else { return epoch }
-        // Snapshots written by an older release do not include the number.
-        let number = clientListNumber > 0 ? clientListNumber : latestStart
-        return number > 0 ? number : epoch
     }
 
     /// Returns the topology of the next epoch with these member addresses.
@@ -110,8 +98,8 @@ extension Topology {
     /// therefore keeps increasing even if all nodes are wiped and form a new cluster that knows
     /// nothing about this one.
     ///
-    /// Near nodes are included in the comparison. A node that got its table from an older release
-    /// does not know which members are near nodes, and it must arrive at the same number.
+    /// Near members are included in the comparison, so that a stored log gives the same numbers as
+    /// when it was written.
     mutating func numberClientList(after former: Topology?) {
         guard let former else { return clientListNumber = latestStart }
         guard former.members != members || former.reportedAddresses != reportedAddresses,
@@ -126,7 +114,7 @@ extension Topology {
     /// The start time of the most recently started member, converted to a node list version.
     ///
     /// The time comes from the member's boot ID, which is its start time.
-    private var latestStart: UInt64 {
+    var latestStart: UInt64 {
         Self.listNumber(atUnixMilliseconds: members.map(\.bootID).max() ?? 0)
     }
 

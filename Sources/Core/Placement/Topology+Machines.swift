@@ -1,7 +1,7 @@
 // The members that fail together.
 
 extension Topology {
-    /// The members other than near nodes, grouped by machine, in member order.
+    /// The members other than near members, grouped by machine, in member order.
     ///
     /// A zone counts as one machine, and so does the address of members without a zone. If that
     /// leaves a single machine, addresses decide, and if all share one, each member is a machine.

@@ -337,12 +337,12 @@ extension ClusterRouter {
 
     /// Sends a message to a node, or drops it if the link is closed or full.
     public mutating func sendMessage(_ body: CoherenceMessage.Body, to node: NodeID) {
-        forwarder.sendMessage(body, to: node, &responder.effects)
+        forwarder.sendMessage(body, to: node)
     }
 
     /// Sends an encoded message to a node, or drops it if the link is closed or full.
     public mutating func sendMessage(_ message: [UInt8], to node: NodeID) {
-        forwarder.sendMessage(message, to: node, &responder.effects)
+        forwarder.sendMessage(message, to: node)
     }
 
     /// Sends an encoded message to all members that this node is linked to.

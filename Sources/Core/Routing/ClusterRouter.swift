@@ -17,7 +17,7 @@
 //     LoopHandOffs      incoming and outgoing arcs
 //     LoopBackups       the backups that this node sends and keeps
 //     AwaitedValues     the reads of values from flash
-//     GuestLinks        the links of near nodes that are no members; `GuestState` is their side
+//     GuestLinks        the links of near nodes; `GuestState` is their side
 //     RouterRestart     this node's restart in place; `LinkHold` holds requests during another's
 public import Coherence
 internal import DataPlane
@@ -200,7 +200,7 @@ public struct ClusterRouter: ~Copyable {
         if restart.isBusy { restart.step(host, forwarder, guests, &responder) }
         guard gate != nil else { return }
         if !precautions.isEmpty { finishBackupTurn() }
-        copies.renewLeases(&forwarder, &responder.effects)
+        copies.renewLeases(&forwarder)
         if responder.waits.parked.reasons[.owner] { outages.resend(&forwarder, &responder) }
         if !responder.postponed.isEmpty { forwarder.sendPostponed(&responder) }
         if outages.isBusy(responder) { outages.step(&forwarder, &responder) }

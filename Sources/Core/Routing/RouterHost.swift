@@ -43,7 +43,7 @@ public protocol RouterHost: AnyObject, ShardSet, SharedHandOffProgress {
     /// The node's shared memory, or nil if it shares none.
     var near: (any NearHost)? { get }
 
-    /// True if the node is a near node that is no member of its cluster.
+    /// True if the node is a near node, which is not a member of its cluster.
     var isGuest: Bool { get }
     /// True if the node's ``OutageLedger`` lists any owed delete; reading this takes no lock.
     var owesDeletes: Bool { get }

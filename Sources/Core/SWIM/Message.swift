@@ -66,14 +66,6 @@ extension SWIMInstance {
 }
 
 extension SWIMInstance.Body {
-    /// True if the message asks its receiver for an ack.
-    var isPing: Bool {
-        switch self {
-        case .ping, .streamPing: true
-        default: false
-        }
-    }
-
     /// True if the message must be sent over a stream.
     public var needsStream: Bool {
         switch self {

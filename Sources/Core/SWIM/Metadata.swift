@@ -27,36 +27,18 @@ extension SWIMInstance {
         /// The member's relative share of the ring; with weight 0 it owns nothing.
         public var weight: UInt32
         /// The IP address of the host name in ``client``, once the member has resolved it.
-        ///
-        /// Older releases neither send nor forward this field.
         public var clientIP = ""
         /// The newest peer protocol version that the member supports.
-        ///
-        /// It is 0 for older releases, which neither send nor forward this field.
         public var protocolVersion: UInt16 = 0
-        /// True for a near node, which serves only programs on its own machine.
-        ///
-        /// Other clients should not be sent to it, and nothing else should depend on it. Older
-        /// releases do not forward this field.
+        /// True for a near member of 0.5.0; this module only passes the flag on.
         public var isNear = false
         /// The boot ID of the previous process whose items the member inherited, or 0 if there is
         /// none.
-        ///
-        /// Older releases neither send nor forward this field.
         public var heirOf: UInt64 = 0
         /// True if the member only joins existing clusters, so others must not wait for it to
         /// create one.
-        ///
-        /// Older releases neither send nor forward this field.
         public var onlyJoins = false
-        /// The things that the member denies its clients.
-        ///
-        /// Older releases neither send nor forward this field.
-        public var restrictions: Restrictions = []
-
         /// The member's release, as major * 1,000,000 + minor * 1,000 + patch.
-        ///
-        /// Kiln 0.2.0 neither sends nor forwards this field.
         public var release: UInt32 = 0
 
         /// Creates a member's metadata.

@@ -5,7 +5,6 @@ import Primitives
 /// A probe started by this member (DSN 2002, section 3.1).
 struct Probe: Equatable, Sendable {
     let target: NodeID
-    let isOfNearNode: Bool
     /// The target's incarnation when the probe started.
     let incarnation: UInt64
     /// The sequence number that acks for this probe carry.

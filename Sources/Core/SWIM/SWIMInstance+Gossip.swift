@@ -32,10 +32,7 @@ extension SWIMInstance {
         }
         var room = settings.datagramLimitBytes - settings.envelopeBytes - body.datagramBytesBound
         for update in updates { room -= update.wireBytesBound }
-        // Pings to near nodes that have vanished would use up an update's transmissions.
-        if !body.isPing || !isOutsider(receiver) {
-            appendUpdates(room: room, for: receiver, into: &updates)
-        }
+        appendUpdates(room: room, for: receiver, into: &updates)
         let message = message(body, updates: updates)
         effects.append(isStream ? .sendStream(message, to: address) : .send(message, to: address))
     }
@@ -119,14 +116,10 @@ extension SWIMInstance {
         gossipAt = now.advanced(by: settings.gossipInterval)
         guard !gossipQueue.isEmpty, isServing || phase != .member else { return }
         var targets: [NodeID] = []
-        for _ in 0..<min(settings.gossipFanOut, roundSize - 1) {
+        for _ in 0..<min(settings.gossipFanOut, liveCount) {
             guard let target = nextInGossipOrder() else { break }
             // Skip duplicates, which occur if the gossip order is reshuffled during this loop.
             if !targets.contains(target) { targets.append(target) }
-        }
-        if outsiderCount > 0 {
-            let count = max(1, settings.gossipFanOut - targets.count)
-            targets += randomMembers(count, areOutsiders: true) { $1.isLive }.map(\.id)
         }
         for member in targets.compactMap({ member($0) }) {
             let before = effects.count
@@ -148,10 +141,10 @@ extension SWIMInstance {
         while gossipPosition < gossipOrder.count {
             let id = gossipOrder[gossipPosition]
             gossipPosition += 1
-            if isInRounds(id) { return id }
+            if isLive(id) { return id }
         }
         gossipOrder = shuffledLiveMembers()
-        let first = gossipOrder.firstIndex(where: isInRounds)
+        let first = gossipOrder.firstIndex(where: isLive)
         gossipPosition = first.map { $0 + 1 } ?? gossipOrder.count
         return first.map { gossipOrder[$0] }
     }
@@ -165,19 +158,13 @@ extension SWIMInstance {
         reconnectAt = now.advanced(by: settings.reconnectInterval)
         guard mayProbe else { return }
         contactUnknownSeed(at: now, &effects)
-        let inRounds = myself.metadata.isNear ? deadCount : regular.dead
-        pingDeadMember(of: inRounds, areOutsiders: false, &effects)
-        pingDeadMember(of: deadCount - inRounds, areOutsiders: true, &effects)
-    }
-
-    private mutating func pingDeadMember(
-        of count: Int, areOutsiders: Bool, _ effects: inout [Effect]
-    ) {
         // Ping only with some probability, so that the rate of pings that a dead member gets does
         // not grow with the cluster's size.
-        let wanted = count * settings.caretakers
-        guard count > 0, Int.random(in: 0..<roundSize, using: &random) < wanted else { return }
-        for member in randomMembers(1, areOutsiders: areOutsiders, where: { $1 == .dead }) {
+        let wanted = deadCount * settings.caretakers
+        guard deadCount > 0, Int.random(in: 0..<clusterSize, using: &random) < wanted else {
+            return
+        }
+        for member in randomMembers(1, where: { $1 == .dead }) {
             ping(member, &effects)
             // Sometimes add a push-pull, in case the member is reachable only over streams.
             guard Int.random(in: 0..<Self.pingsPerStream, using: &random) == 0 else { continue }
@@ -206,7 +193,7 @@ extension SWIMInstance {
         strangersAt = now.advanced(by: strangersWait)
         strangersWait = min(strangersWait * 2, .seconds(settings.strangerSeconds))
         // Only a few randomly chosen members contact the seed, but all of them back off.
-        guard Int.random(in: 0..<roundSize, using: &random) < settings.caretakers else { return }
+        guard Int.random(in: 0..<clusterSize, using: &random) < settings.caretakers else { return }
         let seed = strangers[Int.random(in: 0..<strangers.count, using: &random)]
         sendPushPull(.pushPullRequest, to: seed, &effects)
     }

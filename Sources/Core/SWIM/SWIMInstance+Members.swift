@@ -57,9 +57,8 @@ extension SWIMInstance {
     }
 
     /// Adds the member at `index` to the counts (1), or takes it out of them (-1).
-    mutating func count(at index: Int, _ change: Int) {
+    private mutating func count(at index: Int, _ change: Int) {
         let status = members[index].status
-        if !members[index].metadata.isNear { regular.count(status, change) }
         if status.isLive { liveCount += change }
         if status == .suspect { suspectCount += change }
         if status == .dead { deadCount += change }
@@ -94,16 +93,9 @@ extension SWIMInstance {
     /// Picks up to `count` distinct random members for which `isFit` returns true.
     ///
     /// `isFit` receives only the ID and status, because copying every member would be too
-    /// expensive. `areOutsiders` selects the members outside this member's rounds instead of those
-    /// in them.
-    mutating func randomMembers(
-        _ count: Int, areOutsiders: Bool = false, where isFit: (NodeID, Status) -> Bool
-    ) -> [Member] {
-        let isRegular = !myself.metadata.isNear
-        var candidates = members.indices.filter {
-            isFit(members[$0].id, members[$0].status)
-                && areOutsiders == (isRegular && members[$0].metadata.isNear)
-        }
+    /// expensive.
+    mutating func randomMembers(_ count: Int, where isFit: (NodeID, Status) -> Bool) -> [Member] {
+        var candidates = members.indices.filter { isFit(members[$0].id, members[$0].status) }
         var chosen: [Member] = []
         while chosen.count < count, !candidates.isEmpty {
             let place = Int.random(in: 0..<candidates.count, using: &random)
@@ -116,23 +108,21 @@ extension SWIMInstance {
 
     /// Makes room by removing the member that died or left longest ago, or returns false if there
     /// is none.
-    ///
-    /// Near nodes are removed first.
     private mutating func forgetOldestDead(_ effects: inout [Effect]) -> Bool {
         let gone = members.indices.filter { !members[$0].status.isLive }
-        let near = gone.filter { members[$0].metadata.isNear }
-        let oldest = (near.isEmpty ? gone : near).min { members[$0].since < members[$1].since }
+        let oldest = gone.min { members[$0].since < members[$1].since }
         guard let oldest else { return false }
         forget(at: oldest, &effects)
         return true
     }
 
-    /// Removes a member that is dead or has left, and ignores a live member.
+    /// Removes a member from the table.
     ///
-    /// Gossip cannot bring the member back, because updates about unknown dead members are ignored.
-    /// If the member itself returns, it counts as new.
+    /// Only a report that the member is live brings it back, as a new member. Updates about unknown
+    /// dead members are ignored.
     public mutating func forget(_ id: NodeID, effects: inout [Effect]) {
-        guard let index = index(of: id), !members[index].status.isLive else { return }
+        guard let index = index(of: id) else { return }
+        if members[index].status == .suspect { suspicionsDue = nil }
         forget(at: index, &effects)
     }
 

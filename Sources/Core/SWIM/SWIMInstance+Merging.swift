@@ -52,21 +52,18 @@ extension SWIMInstance {
         let known = members[index].metadata
         var facts = metadata
         if claim == members[index].metadataClaim {
-            // Older releases drop fields they do not know when forwarding, so fill in any gaps.
+            // A member that has heard a newer suspicion without metadata forwards its older
+            // metadata under the newer incarnation, so fill in any gaps.
             facts = known
             if known.clientIP.isEmpty { facts.clientIP = metadata.clientIP }
             facts.protocolVersion = max(known.protocolVersion, metadata.protocolVersion)
-            facts.isNear = known.isNear || metadata.isNear
             facts.onlyJoins = known.onlyJoins || metadata.onlyJoins
-            facts.restrictions.formUnion(metadata.restrictions)
             facts.release = max(known.release, metadata.release)
             facts.heirOf = max(known.heirOf, metadata.heirOf)
         }
         members[index].metadataClaim = claim
         guard facts != known else { return false }
-        count(at: index, -1)
         members[index].metadata = facts
-        count(at: index, 1)
         return true
     }
 
@@ -78,8 +75,7 @@ extension SWIMInstance {
     private mutating func memberReturned(
         at index: Int, now: Instant, _ effects: inout [Effect]
     ) {
-        let size = members[index].metadata.isNear ? clusterSize : roundSize
-        let dice = Int.random(in: 0..<size, using: &random)
+        let dice = Int.random(in: 0..<clusterSize, using: &random)
         guard now >= bridgeAt, mayProbe, dice < settings.caretakers else { return }
         bridgeAt = now.advanced(by: .seconds(1))
         sendPushPull(.pushPullRequest, to: members[index].metadata.peer, &effects)

@@ -3,7 +3,7 @@
 import Primitives
 
 extension SWIMInstance {
-    /// Probes the next member, and a random one of the near nodes outside the rounds.
+    /// Probes the next member.
     ///
     /// Going round-robin through a shuffled list bounds the time to detect a crash (DSN 2002,
     /// section 4.3).
@@ -11,11 +11,6 @@ extension SWIMInstance {
         guard now >= probeAt else { return }
         probeAt = now.advanced(by: settings.period * health.multiplier)
         guard mayProbe else { return }
-        if outsiderCount > 0, let near = randomOutsiders(1, .alive).first,
-            !probes.contains(where: { $0.target == near.id })
-        {
-            startProbe(of: near.id, at: now, &effects)
-        }
         // Make at most one pass, because every member may already have a probe in flight.
         for _ in 0...probeOrder.count {
             guard let target = nextInProbeOrder() else { return }
@@ -28,10 +23,10 @@ extension SWIMInstance {
         while probePosition < probeOrder.count {
             let id = probeOrder[probePosition]
             probePosition += 1
-            if isInRounds(id) { return id }
+            if isLive(id) { return id }
         }
         reorderProbes()
-        let first = probeOrder.firstIndex(where: isInRounds)
+        let first = probeOrder.firstIndex(where: isLive)
         probePosition = first.map { $0 + 1 } ?? probeOrder.count
         return first.map { probeOrder[$0] }
     }
@@ -54,7 +49,7 @@ extension SWIMInstance {
     mutating func linkClosed(_ target: NodeID, at now: Instant, _ effects: inout [Effect]) {
         guard let member = member(target), member.status.isLive, !member.accusers.contains(id),
             !urgent.contains(target), !probes.contains(where: { $0.target == target }),
-            urgent.count(where: { isNear($0) == member.metadata.isNear }) < settings.urgentLimit
+            urgent.count < settings.urgentLimit
         else { return }
         urgent.append(target)
         startUrgentProbes(at: now, &effects)
@@ -62,8 +57,8 @@ extension SWIMInstance {
 
     mutating func startUrgentProbes(at now: Instant, _ effects: inout [Effect]) {
         guard mayProbe else { return urgent.removeAll() }
-        while let next = urgent.firstIndex(where: hasRoomToProbe) {
-            let target = urgent.remove(at: next)
+        while !urgent.isEmpty, hasRoomToProbe {
+            let target = urgent.removeFirst()
             guard isLive(target), !probes.contains(where: { $0.target == target }) else {
                 continue
             }
@@ -71,23 +66,18 @@ extension SWIMInstance {
         }
     }
 
-    /// Applies the limit on probes to near nodes and to regular members separately.
-    private func hasRoomToProbe(_ target: NodeID) -> Bool {
-        let isNear = isNear(target)
-        return probes.count { $0.isOfNearNode == isNear } < settings.probeLimit
-    }
+    private var hasRoomToProbe: Bool { probes.count < settings.probeLimit }
 
     private mutating func startProbe(
         of target: NodeID, at now: Instant, _ effects: inout [Effect]
     ) {
-        guard hasRoomToProbe(target), let index = index(of: target) else { return }
+        guard hasRoomToProbe, let index = index(of: target) else { return }
         let sequence = nextSequenceNumber()
         recordDatagramPing(sequence, at: index, &effects)
         let member = members[index]
         probes.append(
             Probe(
-                target: target, isOfNearNode: member.metadata.isNear,
-                incarnation: member.incarnation, sequence: sequence, began: now,
+                target: target, incarnation: member.incarnation, sequence: sequence, began: now,
                 indirectAt: now.advanced(by: settings.timeout * health.multiplier),
                 deadline: now.advanced(by: settings.period * health.multiplier)))
         send(.ping(sequence: sequence, target: target), to: member, &effects)
@@ -136,11 +126,8 @@ extension SWIMInstance {
             target.incarnation == probe.incarnation
         else { return }
         // If the target is already suspect, its silence says nothing about this member's health.
-        // Neither does the silence of a near node.
-        if !probe.isOfNearNode {
-            if target.status == .alive { health.record(.probeFailed) }
-            if probe.silentRelays.contains(where: { !isNear($0) }) { health.record(.nackMissed) }
-        }
+        if target.status == .alive { health.record(.probeFailed) }
+        if !probe.silentRelays.isEmpty { health.record(.nackMissed) }
         recordFailedProbe(since: probe.began, &effects)
         accuse(target, at: now, &effects)
     }

@@ -36,10 +36,7 @@ extension SWIMInstance {
         guard now >= pushPullAt else { return }
         pushPullAt = now.advanced(by: settings.pushPullInterval(size: clusterSize))
         guard mayProbe else { return }
-        // The stream stays open, so near nodes would in time all be connected to each other.
-        let near = Set(members.lazy.filter(\.metadata.isNear).map(\.id))
-        let partners = randomMembers(1, where: { $1 == .alive && !near.contains($0) })
-        for partner in partners.isEmpty ? randomOutsiders(1, .alive) : partners {
+        for partner in randomMembers(1, where: { $1 == .alive }) {
             sendPushPull(.pushPullRequest, to: partner.metadata.peer, &effects)
         }
     }

@@ -80,17 +80,15 @@ extension SWIMInstance {
     ///
     /// Otherwise a member that cannot send, for example because DNS fails or a firewall drops its
     /// packets, would accuse all the others again and again. This does not apply with only two
-    /// regular members, since neither can tell which is at fault.
+    /// members, since neither can tell which is at fault.
     func isAccusationWithheld(_ member: Member) -> Bool {
         unheardProbes > 0 && member.status == .suspect && member.accusers == [id]
     }
 
     /// Counts a failed probe as a sign of isolation, unless some other member has answered since
     /// the probe started.
-    ///
-    /// A regular member relies only on the answers of other regular members.
     mutating func recordFailedProbe(since began: Instant, _ effects: inout [Effect]) {
-        guard answeredAt < began, roundSize > 2 else { return }
+        guard answeredAt < began, clusterSize > 2 else { return }
         unheardProbes += 1
         if unheardProbes == Self.isolationThreshold { effects.append(.deaf(true)) }
     }

@@ -18,10 +18,8 @@ extension SWIMInstance {
     func suspicion(by accusers: [NodeID], at now: Instant) -> Suspicion {
         let times = settings.suspicionTimes(size: clusterSize)
         // Confirmations must come from members other than the suspect and its first accuser, so a
-        // small cluster needs fewer. A regular member's accusation does not wait for near nodes,
-        // which may all be gone.
-        let witnesses = accusers.first.map(isNear) == false ? regularSize : clusterSize
-        let needed = min(settings.confirmations, max(0, witnesses - 2))
+        // small cluster needs fewer.
+        let needed = min(settings.confirmations, max(0, clusterSize - 2))
         var suspicion = Suspicion(
             accusers: accusers, needed: needed, minimum: times.minimum, maximum: times.maximum,
             at: now)
@@ -82,9 +80,8 @@ extension SWIMInstance {
         guard now >= remindAt else { return }
         remindAt = now.advanced(by: settings.period)
         guard suspectCount > 0, mayProbe else { return }
-        let suspects = randomMembers(settings.probeLimit, where: { $1 == .suspect })
-        for suspect in suspects + randomOutsiders(settings.probeLimit, .suspect) {
-            let dice = Int.random(in: 0..<roundSize, using: &random)
+        for suspect in randomMembers(settings.probeLimit, where: { $1 == .suspect }) {
+            let dice = Int.random(in: 0..<clusterSize, using: &random)
             guard dice < settings.caretakers else { continue }
             ping(suspect, &effects)
         }
@@ -110,15 +107,15 @@ extension SWIMInstance {
     /// Stops declaring members dead while more than half of them are suspect or died recently.
     ///
     /// Recent deaths count too. Otherwise, members that vanish together would be declared dead one
-    /// by one, because the suspects at any moment would be a minority. Near nodes do not count.
+    /// by one, because the suspects at any moment would be a minority.
     mutating func refreshFreeze(at now: Instant, _ effects: inout [Effect]) {
         guard settings.freezesRemovals else { return }
         // Test whether suspects and recently dead members together are a majority: 2 * (suspects +
         // recently dead) > size + recently dead.
-        let (suspects, size) = (2 * regular.suspect, regularSize)
+        let (suspects, size) = (2 * suspectCount, clusterSize)
         let isFrozen =
             suspects > size
-            || suspects + regular.dead > size && suspects + freshlyDeadCount(at: now) > size
+            || suspects + deadCount > size && suspects + freshlyDeadCount(at: now) > size
         if isFrozen != self.isFrozen {
             self.isFrozen = isFrozen
             // When removals resume, restart the suspicion timeouts, because this member may have
@@ -134,8 +131,7 @@ extension SWIMInstance {
     private func freshlyDeadCount(at now: Instant) -> Int {
         let window = Duration.seconds(settings.freezeSeconds)
         return members.indices.count { index in
-            members[index].status == .dead && !members[index].metadata.isNear
-                && members[index].since.duration(to: now) < window
+            members[index].status == .dead && members[index].since.duration(to: now) < window
         }
     }
 }

@@ -24,9 +24,8 @@ extension SWIMInstance {
         return next
     }
 
-    /// True while this member is contacting its seeds because it knows no other live member, or
-    /// because it is a near node that has lost all regular members.
-    var isJoining: Bool { (liveCount == 0 || isStranded) && !seeds.isEmpty && phase == .member }
+    /// True while this member is contacting its seeds because it knows no other live member.
+    var isJoining: Bool { liveCount == 0 && !seeds.isEmpty && phase == .member }
 
     /// True if this member may probe and accuse others.
     ///

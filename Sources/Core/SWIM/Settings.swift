@@ -85,8 +85,7 @@ extension SWIMInstance {
         /// True to suspend declaring members dead while more than half of them are suspect or died
         /// within ``freezeSeconds``.
         ///
-        /// A member that cannot reach most of the cluster has probably lost its own link. Near
-        /// nodes do not count.
+        /// A member that cannot reach most of the cluster has probably lost its own link.
         public var freezesRemovals = true
         /// The time for which a death counts as recent.
         public var freezeSeconds = 60
@@ -95,8 +94,6 @@ extension SWIMInstance {
         public var memberLimit = 2_048
         /// The maximum number of probes in flight, counting the regular probe and those triggered
         /// by closed connections.
-        ///
-        /// Near nodes have a separate allowance, also in ``urgentLimit``.
         public var probeLimit = 8
         /// The maximum number of members waiting to be probed because their connection closed.
         public var urgentLimit = 64

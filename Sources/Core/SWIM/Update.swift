@@ -67,7 +67,6 @@ extension SWIMInstance.Update {
             // Metadata, in bytes: tag and length 3, tag and length of six strings 3 each, weight 6,
             // version 4, two flags 2 each, previous boot ID 11.
             bound += 46 + metadata.textBytes
-            if !metadata.restrictions.isEmpty { bound += 2 }
         }
         return bound
     }
@@ -104,7 +103,6 @@ extension SWIMInstance.Metadata: ProtobufMessage {
         try fields.bool(9, &isNear)
         try fields.varint(10, &heirOf)
         try fields.bool(11, &onlyJoins)
-        try fields.int(12, &restrictions.rawValue, limit: 127)
         try fields.int(13, &release, limit: 99_999_999)
         guard fields.isComplete, textBytes > Self.limitBytes else { return }
         throw .beyondLimit(

@@ -71,8 +71,7 @@ public enum CacheNodeMain {
             start = try ClusterStart(
                 told, client: client, sockets: sockets,
                 pages: { pages?.address(advertised: $0) }, clock, loops: configuration.threads,
-                isNear: configuration.isNear, former: memory,
-                handover: inheritance?.record.cluster ?? [], logger)
+                former: memory, handover: inheritance?.record.cluster ?? [], logger)
         }
         Fallback.dropIndexes()
         var flash: FlashThreads?

@@ -81,8 +81,7 @@ public struct NodeConfiguration: Equatable, Sendable {
     public var unixSocketPath: String?
     /// The size of each account's shared-memory region in bytes (`--near-memory`, given in MiB).
     ///
-    /// Local clients read copies of hot keys directly from it. Only a node of weight 0 with a Unix
-    /// socket has such regions.
+    /// Local clients read copies of hot keys directly from it. Only a near node has such regions.
     public var nearMemoryBytes = 64 << 20
     /// File mode of the unix socket (`-a`, octal).
     public var unixSocketMask = 0o700
@@ -199,8 +198,8 @@ public struct NodeConfiguration: Equatable, Sendable {
     /// The paths of the files that the node locks against other nodes.
     var lockedFiles: [String] { memory.lockedFiles + [flash?.path].compactMap { $0 } }
 
-    /// True for a near node, which owns no keys and serves local clients over a Unix socket.
-    var isNear: Bool { cluster?.weight == 0 && unixSocketPath != nil }
+    /// True for a near node, which connects to its cluster like a client (`--servers`).
+    var isNear: Bool { cluster?.guest != nil }
     /// True for a near node without `-I`, which takes the values that their owners take.
     var followsItemSizeLimit: Bool { isNear && givenItemSizeLimitBytes == nil }
     /// True for a cluster's node without `-c`, which takes the clients that it has descriptors for.

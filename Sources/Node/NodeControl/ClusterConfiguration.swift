@@ -40,7 +40,7 @@ public struct ClusterConfiguration: Equatable, Sendable {
     public var drainTimeout: Int?
     /// Seconds allowed for handing off items at shutdown.
     public var drainSeconds: Int { drainTimeout ?? 10 }
-    /// The settings of a near node that is no member (`--servers`); nil for a member.
+    /// The settings of a near node (`--servers`); nil for a member.
     public var guest: GuestSettings?
     /// The settings that shield clients from faults.
     public var resilience = ResilienceSettings()

@@ -74,11 +74,10 @@ package final class ClusterStart: NodeStart {
     /// items saved by the previous process, and `handover` its state after a restart in place.
     package init(
         _ told: ClusterConfiguration, client: Listener, sockets: PeerSockets,
-        pages: (_ host: String) -> NodeAddress?, _ clock: NodeClock, loops: Int, isNear: Bool,
+        pages: (_ host: String) -> NodeAddress?, _ clock: NodeClock, loops: Int,
         former: (any InheritedItems)?, handover: [UInt8] = [], _ logger: Logger
     ) throws(NodeError) {
         var member = try Self.member(told, client, sockets)
-        member.isNear = isNear
         member.http = pages(member.client.host)
         // The boot ID is the start time. With a data directory, it increases even if the clock was
         // set back.

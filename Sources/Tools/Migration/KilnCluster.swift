@@ -122,7 +122,7 @@ struct KilnCluster {
 }
 
 extension MembersAnswer.Member {
-    /// False for a near node, which owns no keys.
+    /// False for a member that owns no keys.
     fileprivate var holdsKeys: Bool { weight > 0 || weightInForce ?? 0 > 0 }
     fileprivate var isGone: Bool { state == "dead" || state == "left" }
 }

@@ -20,12 +20,6 @@ struct NearCommand: ParsableCommand {
     @OptionGroup var access: NearOptions
 
     @Option(
-        help: ArgumentHelp(
-            "Join the cluster as a member, at these peer addresses. The default port is 21211.",
-            valueName: "host[:port],.."))
-    var join: NodeAddressList?
-
-    @Option(
         name: [.customShort("s"), .customLong("unix-socket")],
         help: ArgumentHelp(
             "Path of the Unix socket; its directory is created if needed. (default:"
@@ -55,17 +49,8 @@ struct NearCommand: ParsableCommand {
             "Shared memory per user, in MiB. (default: 64)", valueName: "mebibytes"))
     var nearMemory: Mebibytes?
 
-    @Option(help: ArgumentHelp("With --join: file with the cluster key.", valueName: "path"))
-    var clusterKeyFile: String?
-
     @Option(help: "This node's unique name. (default: near-HOSTNAME)")
     var nodeName: String?
-
-    @Option(
-        help: ArgumentHelp(
-            "With --join: address for other nodes. (default: the local address that"
-                + " routes to --join, with a free port)", valueName: "host:port"))
-    var peerListen: PeerListenAddress?
 
     @Option(
         help: ArgumentHelp(
@@ -128,30 +113,27 @@ struct NearCommand: ParsableCommand {
     ) throws -> (words: [String], defaults: [String], asksForPort: Bool) {
         let settings = try ServeStart.checked(
             ServeSettings(arguments: given, environment: environment))
-        let join = settings.settings["join"]?.values.first.flatMap(NodeAddressList.init)
-        let isGuest = settings.settings["servers"] != nil
-        guard isGuest || join != nil else {
+        try refuseMembership(settings)
+        guard settings.settings["servers"] != nil else {
             throw ValidationError(
-                "--servers or --join is required: name a cache node, as in `kiln near cache1`"
-            )
+                "--servers is required: name a cache node, as in `kiln near cache1`")
         }
-        var defaults = [
+        let defaults = [
             ("weight", "0"), ("unix-socket", defaultPath), ("unix-mask", "770"), ("threads", "1"),
             ("listen", "127.0.0.1"), ("port", "0"), ("http-listen", "off"),
             ("node-name", "near-\(machineName)"),
         ]
-        if let join, !isGuest, settings.settings["peer-listen"] == nil {
-            guard let host = join.addresses.lazy.compactMap({ ownAddress(towards: $0) }).first
-            else {
-                throw ValidationError(
-                    "cannot find a route to any --join address: give this node's address"
-                        + " with --peer-listen HOST:PORT")
-            }
-            defaults.append(("peer-listen", host.contains(":") ? "[\(host)]:0" : "\(host):0"))
-        }
         let added = defaults.filter { settings.settings[$0.0] == nil }.map { "--\($0.0)=\($0.1)" }
         let asksForPort = ["port", "listen", "ports-file"].contains { settings.settings[$0] != nil }
         return (settings.arguments + added, defaults.map { "--\($0.0)=\($0.1)" }, asksForPort)
+    }
+
+    /// Prints the upgrade step and exits with code 78 if the settings are a near member's.
+    static func refuseMembership(_ settings: ServeSettings) throws {
+        guard settings.settings["join"] != nil else { return }
+        printError(
+            "kiln: a near node can no longer be a member of its cluster: \(Member.nearUpgradeStep)")
+        throw ExitCode(78)
     }
 
     private static var machineName: String {
@@ -164,40 +146,5 @@ struct NearCommand: ParsableCommand {
     private static func makeFolder(of path: Substring) {
         guard let slash = path.lastIndex(of: "/"), slash > path.startIndex else { return }
         mkdir(String(path[..<slash]), 0o755)
-    }
-
-    /// Returns the local IP address that the kernel would use to reach `member`, without sending a
-    /// packet.
-    static func ownAddress(towards member: NodeAddress) -> String? {
-        var hints = addrinfo()
-        hints.ai_socktype = Int32(SOCK_DGRAM.rawValue)
-        var list: UnsafeMutablePointer<addrinfo>?
-        guard getaddrinfo(member.host, String(member.port), &hints, &list) == 0 else { return nil }
-        defer { freeaddrinfo(list) }
-        var next = list
-        while let candidate = next?.pointee {
-            if let address = ownAddress(candidate) { return address }
-            next = candidate.ai_next
-        }
-        return nil
-    }
-
-    private static func ownAddress(_ candidate: addrinfo) -> String? {
-        let type = Int32(SOCK_DGRAM.rawValue | SOCK_CLOEXEC.rawValue)
-        let descriptor = socket(candidate.ai_family, type, 0)
-        defer { close(descriptor) }
-        guard connect(descriptor, candidate.ai_addr, candidate.ai_addrlen) == 0 else { return nil }
-        var address = sockaddr_storage()
-        var length = socklen_t(MemoryLayout<sockaddr_storage>.size)
-        var text = [CChar](repeating: 0, count: Int(NI_MAXHOST))
-        let isKnown = withUnsafeMutablePointer(to: &address) { pointer in
-            pointer.withMemoryRebound(to: sockaddr.self, capacity: 1) {
-                getsockname(descriptor, $0, &length) == 0
-                    && getnameinfo(
-                        $0, length, &text, socklen_t(text.count), nil, 0, NI_NUMERICHOST) == 0
-            }
-        }
-        guard isKnown else { return nil }
-        return String(decoding: text.prefix { $0 != 0 }.map(UInt8.init(bitPattern:)), as: UTF8.self)
     }
 }

@@ -87,8 +87,8 @@ struct NetworkOptions: ParsableArguments {
 
     @Option(
         help: ArgumentHelp(
-            "Shared memory per user, in MiB, for a near node (a node with weight 0 and a"
-                + " Unix socket). (default: 64)", valueName: "mebibytes"))
+            "Shared memory per user, in MiB, for a near node. (default: 64)",
+            valueName: "mebibytes"))
     var nearMemory: Mebibytes?
 
     @Option(

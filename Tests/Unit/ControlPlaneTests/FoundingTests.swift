@@ -14,18 +14,18 @@ import Testing
     private var seeds: [SWIMInstance.Address] { names.map { SWIMInstance.Address("\($0):21211") } }
     private var expectThree: Start { .expect(3, seeds, RingSettings()) }
 
-    @Test(arguments: ["joins", "is near", "expects without weight"])
+    @Test(arguments: ["joins", "joins without weight", "expects without weight"])
     func aNodeThatCannotFoundBlocksNoFounding(lowest: String) throws {
         var cluster = TestNodes()
         try cluster.start(
             names[0], lowest == "expects without weight" ? expectThree : .join(seeds),
-            weight: lowest == "joins" ? 1 : 0, isNear: lowest == "is near")
+            weight: lowest == "joins" ? 1 : 0)
         for name in names.dropFirst() { try cluster.start(name, expectThree) }
         cluster.run(milliseconds: 4_000)
         for name in names { #expect(cluster.members(name) == names.sorted()) }
     }
 
-    @Test func nearNodesAreNotAmongTheExpected() throws {
+    @Test func nearMembersAreNotAmongTheExpected() throws {
         var cluster = TestNodes()
         for name in names.prefix(2) { try cluster.start(name, expectThree) }
         try cluster.start(names[3], .join(seeds), weight: 0, hasDisk: false, isNear: true)
@@ -157,12 +157,12 @@ import Testing
         expectService(cluster, without: "b")
     }
 
-    @Test func theLastOwnerAndThenItsNearNodeLeaveAtOnce() throws {
+    @Test func theLastOwnerAndThenAMemberWithoutKeysLeaveAtOnce() throws {
         var cluster = try TestNodes.cluster(["a"])
-        try cluster.start("near", .join(["a:21211"]), weight: 0, hasDisk: false, isNear: true)
+        try cluster.start("router", .join(["a:21211"]), weight: 0, hasDisk: false)
         cluster.run(milliseconds: 1_000)
-        try #require(cluster.members("a") == ["a", "near"])
-        for name in ["a", "near"] {
+        try #require(cluster.members("a") == ["a", "router"])
+        for name in ["a", "router"] {
             cluster.step(.leave, on: name)
             cluster.run(milliseconds: cluster.settings.swim.leaveMilliseconds + 20)
             #expect(cluster[name].hasLeft, "\(name)")

@@ -1,4 +1,4 @@
-// The leader's rules for owners do not apply to near nodes, and near nodes do not delay them.
+// The near members of 0.5.0 do not disturb the cache nodes during an upgrade.
 import ControlPlane
 import Placement
 import Primitives
@@ -19,18 +19,33 @@ import Testing
         return (cluster, names)
     }
 
-    @Test func anOwnerIsRemovedAsSoonAsItsLeaseEnds() throws {
-        var (cluster, near) = try formed(["a", "b", "z"], near: 12)
-        for name in near + ["z"] {
+    @Test(arguments: [false, true])
+    func aFleetThatVanishesIsForgotten(closesLinks: Bool) throws {
+        let owners = ["a", "b", "c", "z"]
+        var (cluster, near) = try formed(owners, near: 12)
+        for name in near {
             cluster.nodes[name] = nil
-            for node in ["a", "b"] { cluster.step(.linkClosed(Member.id(ofName: name)), on: node) }
+            guard closesLinks else { continue }
+            for node in owners { cluster.step(.linkClosed(Member.id(ofName: name)), on: node) }
         }
-        cluster.run(milliseconds: 2_000)
-        #expect(!cluster.members("a").contains("z"))
+        cluster.run(milliseconds: 7_000)
+        #expect(cluster["a"].instance.raft.configuration.members.count == owners.count)
+        for name in owners {
+            let swim = cluster[name].instance.swim
+            #expect(cluster.members(name) == owners && swim.members.count == owners.count - 1)
+            #expect(!swim.isFrozen && !cluster[name].events.contains(.leaseHeld(false)))
+        }
+    }
+
+    @Test func anOwnerThatVanishesWithTheFleetIsRemovedFirst() throws {
+        var (cluster, near) = try formed(["a", "b", "z"], near: 12)
+        cluster.installMilliseconds = 200
+        for name in near + ["z"] { cluster.nodes[name] = nil }
+        cluster.run(milliseconds: cluster.settings.leaselessMilliseconds + 500)
+        #expect(!cluster.members("a").contains("z") && cluster.members("a").count > 2)
         cluster.run(milliseconds: 6_000)
         #expect(cluster.members("a") == ["a", "b"])
-        #expect(cluster["a"].instance.raft.configuration.learners.isEmpty)
-        #expect(!cluster["b"].events.contains(.leaseHeld(false)))
+        #expect(["a", "b"].allSatisfy { !cluster[$0].events.contains(.leaseHeld(false)) })
     }
 
     @Test func moreMembersThanTheRequestLimitKeepTheirLeases() throws {
@@ -55,73 +70,37 @@ import Testing
         }
     }
 
-    @Test func aCrowdOfNearNodesLetsSlowOwnersKeepTheirLeases() throws {
+    @Test func aCrowdOfNearMembersLetsSlowOwnersKeepTheirLeases() throws {
         var (cluster, _) = try formed(["a", "b"], near: 0)
         cluster.installMilliseconds = 200
         for number in 0..<16 {
             try cluster.start("web\(number)", seed, weight: 0, hasDisk: false, isNear: true)
             cluster.run(milliseconds: 150)
         }
-        cluster.run(milliseconds: 1_000)
+        cluster.run(milliseconds: 2_500)
         #expect(cluster.members("a").count == 18)
         #expect(["a", "b"].allSatisfy { !cluster[$0].events.contains(.leaseHeld(false)) })
     }
 
-    @Test func nearNodesDoNotRaiseTheNumberOfVoters() throws {
-        let (cluster, _) = try formed(["a", "b", "c", "d", "e"], near: 2)
-        #expect(cluster["a"].instance.raft.configuration.voters.count == 3)
-    }
-
-    @Test func aNearNodeWithADiskCanBeTheThirdVoter() throws {
-        var cluster = try TestNodes.cluster(["a", "b"])
-        try cluster.start("web", seed, weight: 0, isNear: true)
-        cluster.run(milliseconds: 4_000)
-        #expect(cluster["a"].instance.raft.configuration.voters.count == 3)
-    }
-
-    @Test func onlyOwnersStartAndEndTheWaitForALostMember() throws {
-        var (cluster, near) = try formed(["a", "b", "c"], near: 1)
-        func isWaiting() -> Bool {
-            cluster["a"].instance.remainingReturnWait(at: cluster.now) > .zero
-        }
-        cluster.nodes[near[0]] = nil
-        cluster.run(milliseconds: 6_000)
-        #expect(cluster.members("a") == ["a", "b", "c"] && !isWaiting())
-        cluster.nodes["c"] = nil
-        cluster.run(milliseconds: 5_000)
-        try cluster.start(near[0], seed, weight: 0, bootID: 2, hasDisk: false, isNear: true)
-        cluster.run(milliseconds: 2_000)
-        #expect(cluster.members("a") == ["a", "b", near[0]] && isWaiting())
-    }
-
-    @Test func aNearNodeThatHadNoLeaseReturnsAtOnce() throws {
+    @Test func aForgottenNearMemberThatStillRunsJoinsAgain() throws {
         var (cluster, near) = try formed(["a"], near: 1)
-        cluster.drops = { message in
-            if case .leaseRequest = message.body { true } else { false }
-        }
-        cluster.run(milliseconds: 7_000)
         let id = Member.id(ofName: near[0])
-        try #require(
-            cluster["a"].events.contains {
-                if case .tableChanged(_, .remove(id, _, .leaseless)) = $0 { true } else { false }
-            })
-        #expect(!cluster[near[0]].instance.hasLostCluster(at: cluster.now), "its owner answers")
+        cluster.drops = { $0.sender == id }
+        cluster.run(milliseconds: 7_000)
+        try #require(cluster.members("a") == ["a"] && cluster["a"].instance.swim.member(id) == nil)
         cluster.drops = { _ in false }
-        cluster.run(milliseconds: 1_000)
+        cluster.run(milliseconds: 5_000)
         #expect(cluster.mayServe(near[0], since: 1))
     }
 
-    @Test func onlyANearNodeWithoutADiskGivesUpItsCluster() throws {
-        var (cluster, near) = try formed(["a"], near: 2)
-        try cluster.start("disk", seed, weight: 0, isNear: true)
-        try cluster.start("router", seed, weight: 0, hasDisk: false)
-        cluster.run(milliseconds: 2_000)
-        cluster.nodes["a"] = nil
+    @Test func aLostNearVoterStaysKnown() throws {
+        var cluster = try TestNodes.cluster(["a", "b"])
+        try cluster.start("web", seed, weight: 0, isNear: true)
         cluster.run(milliseconds: 4_000)
-        #expect(!cluster[near[0]].instance.hasLostCluster(at: cluster.now))
-        cluster.nodes["router"] = nil
+        try #require(cluster["a"].instance.raft.configuration.voters.count == 3)
+        cluster.nodes["web"] = nil
         cluster.run(milliseconds: 6_000)
-        let lost = cluster.nodes.filter { $1.instance.hasLostCluster(at: cluster.now) }
-        #expect(lost.keys.sorted() == near)
+        #expect(cluster.members("a") == ["a", "b"])
+        #expect(cluster["a"].instance.swim.member(Member.id(ofName: "web"))?.status == .dead)
     }
 }

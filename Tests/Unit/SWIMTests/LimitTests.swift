@@ -106,7 +106,7 @@ import Testing
         facts.protocolVersion = .max
         facts.heirOf = .max
         facts.onlyJoins = true
-        (facts.restrictions, facts.release) = ([.noFlushes, .noKeyNames], 99_999_999)
+        facts.release = 99_999_999
         try facts.validate()
         let greatest = SWIMInstance.Update(
             id: NodeID(.max), incarnation: SWIMInstance.Update.incarnationLimit, bootID: .max,

@@ -33,7 +33,7 @@ import Testing
               metadata {
                 name: "n" peer: "p:1" client: "c:1" http: "h:1" zone: "z" weight: 12
                 client_ip: "i" protocol_version: 14 near: true heir_of: 15 only_joins: true
-                restrictions: 3 release: 3000
+                release: 3000
               }
             }
             updates { id: 13 status: STATUS_LEFT }
@@ -46,7 +46,7 @@ import Testing
         facts.isNear = true
         facts.heirOf = 15
         facts.onlyJoins = true
-        (facts.restrictions, facts.release) = ([.noFlushes, .noKeyNames], 3_000)
+        facts.release = 3_000
         let expected = SWIMInstance.Message(
             sender: NodeID(1), bootID: 2, cluster: 3, stored: 4,
             body: .pingRequest(sequence: 5, target: NodeID(6), address: "six:1"),

@@ -62,7 +62,7 @@ import Testing
     @Test("facts that a member of a former release has handed on are completed, and stay complete")
     func fullerFacts() throws {
         var full = SWIMInstance.Metadata(name: "b", peer: "b:1")
-        (full.clientIP, full.protocolVersion, full.isNear) = ("192.0.2.1", 9, true)
+        (full.clientIP, full.protocolVersion) = ("192.0.2.1", 9)
         let short = SWIMInstance.Metadata(name: "b", peer: "b:1")
         func news(_ facts: SWIMInstance.Metadata, incarnation: UInt64 = 1) -> SWIMInstance.Update {
             .init(
@@ -75,7 +75,6 @@ import Testing
         Lone.hear(news(short), &instance)
         #expect(instance.member(NodeID(2))?.metadata.clientIP == "192.0.2.1")
         #expect(instance.member(NodeID(2))?.metadata.protocolVersion == 9)
-        #expect(instance.member(NodeID(2))?.metadata.isNear == true)
         Lone.hear(news(short, incarnation: 2), &instance)
         Lone.hear(news(full), &instance)
         #expect(instance.member(NodeID(2))?.metadata.clientIP == "", "that was an older claim")

@@ -41,19 +41,14 @@ struct TestCluster {
     /// The sender and the receiver of each message over a stream.
     var streams: [(from: Int, to: Address)] = []
 
-    /// The index from which members that start are near nodes.
-    var firstNear: Int
-
     private var random: SeededGenerator
     private var inFlight: [Packet] = []
     private var sentPackets = 0
 
     init(
         _ count: Int, seed: UInt64, settings: SWIMInstance.Settings = .init(),
-        isJoined: Bool = true, near: Int = 0
+        isJoined: Bool = true
     ) throws {
-        firstNear = near == 0 ? .max : count
-        let count = count + near
         self.settings = settings
         random = SeededGenerator(seed: seed)
         for index in 0..<count {
@@ -72,9 +67,8 @@ struct TestCluster {
         _ index: Int, bootID: UInt64 = 1, incarnation: UInt64 = 1, at address: Address? = nil
     ) throws -> SWIMInstance {
         let address = address ?? Self.address(index)
-        var metadata = SWIMInstance.Metadata(
+        let metadata = SWIMInstance.Metadata(
             name: address.text, peer: address, zone: "z\(index % 3)")
-        metadata.isNear = index >= firstNear
         return try SWIMInstance(
             id: Self.id(index), bootID: bootID, incarnation: incarnation,
             metadata: metadata,

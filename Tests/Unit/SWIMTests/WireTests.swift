@@ -25,7 +25,6 @@ import Testing
             facts?.protocolVersion = UInt16(truncatingIfNeeded: random.next())
             facts?.isNear = Bool.random(using: &random)
             facts?.onlyJoins = Bool.random(using: &random)
-            facts?.restrictions = Restrictions(rawValue: .random(in: 0...3, using: &random))
             facts?.release = .random(in: 0...99_999_999, using: &random)
             facts?.heirOf = Bool.random(using: &random) ? 0 : random.next()
         }

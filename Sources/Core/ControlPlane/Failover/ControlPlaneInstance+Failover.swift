@@ -33,10 +33,7 @@ extension ControlPlaneInstance {
 
     /// Starts to obey the table's witnesses, if all event loops know them.
     mutating func obeyWitnesses(at now: Instant, _ effects: inout [Effect]) {
-        guard let list = state.topology?.witnesses, list.since <= installedEpoch,
-            // A near node needs no short lease unless an operator has given it keys.
-            !member.isNear || failover.hasObeyed || state.topology?.owns(id) == true
-        else { return }
+        guard let list = state.topology?.witnesses, list.since <= installedEpoch else { return }
         let before = usableLease
         failover.obey(list, at: now)
         // An installation also ends the effect of a witness's refusal.
@@ -200,10 +197,11 @@ extension ControlPlaneInstance {
         guard !topology.witnesses.nodes.isEmpty else { return .tooFewVoters }
         guard raft.leader != nil else { return .noLeader }
         guard !state.operatorOverrides.isPaused else { return .pausedRebalancing }
-        let owners = topology.members.filter { !$0.isNear || $0.weight > 0 }
-        let rationed = owners.filter { now < failover.rationEnd(for: $0, settings.failover) }
+        let rationed = topology.members.filter {
+            now < failover.rationEnd(for: $0, settings.failover)
+        }
         guard rationed.isEmpty else { return .rationed(rationed.map(\.name)) }
-        let unprotected = owners.filter { !hasWholeBackups($0, topology) }
+        let unprotected = topology.members.filter { !hasWholeBackups($0, topology) }
         return unprotected.isEmpty ? nil : .incompleteBackups(unprotected.map(\.name))
     }
 }

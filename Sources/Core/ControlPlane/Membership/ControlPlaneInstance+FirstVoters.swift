@@ -28,7 +28,7 @@ extension ControlPlaneInstance {
     /// Returns true if a node should not be added to the routing table yet, because it must first
     /// become the third voter.
     func waitsForVote(_ known: SWIMInstance.Member, _ topology: Topology, at now: Instant) -> Bool {
-        guard known.id != id, !known.metadata.isNear, topology.memberIndex(of: known.id) == nil,
+        guard known.id != id, topology.memberIndex(of: known.id) == nil,
             needsTwoMoreVoters, let leaderState
         else { return false }
         // A suspected partner counts, because one lost datagram is enough for a suspicion.

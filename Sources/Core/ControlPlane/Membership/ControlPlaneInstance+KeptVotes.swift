@@ -58,8 +58,7 @@ extension ControlPlaneInstance {
     private func isStaying(_ node: NodeID) -> Bool {
         let isRunning = node == id ? leaving == nil : swim.member(node)?.status.isLive == true
         let isStopping = state.operatorOverrides.drains.contains { $0.member == node && $0.isStop }
-        return isRunning && !isStopping && !hasDeparted(node)
-            && (!isNear(node) || raft.configuration.voters.contains(node))
+        return isRunning && !isStopping && !hasDeparted(node) && !isNearLearner(node)
     }
 
     /// Ends this process without leaving the routing table, once the others know of its stop.

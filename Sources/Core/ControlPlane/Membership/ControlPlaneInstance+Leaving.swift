@@ -197,7 +197,7 @@ extension ControlPlaneInstance {
     /// True if another node that owns keys may be running.
     ///
     /// If none is, a leaving node has nothing to wait for. The last owner cannot leave the routing
-    /// table, and nodes without keys, such as near nodes, cannot keep the cluster running.
+    /// table, and nodes without keys cannot keep the cluster running.
     var isAnotherOwnerLive: Bool { !otherLiveOwners.isEmpty }
 
     private var otherLiveOwners: [Member] {

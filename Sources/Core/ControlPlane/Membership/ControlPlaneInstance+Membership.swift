@@ -1,7 +1,7 @@
 // Membership in the control plane: starting, founding, and the interface to SWIM.
 
 public import Placement
-public import Primitives
+import Primitives
 import Raft
 import SWIM
 
@@ -160,14 +160,6 @@ extension ControlPlaneInstance {
             && now >= leaselessSince.advanced(by: patience)
     }
 
-    /// Returns true if this is a near node without stored state that reaches no regular member, and
-    /// has had no lease for so long that it must have been removed.
-    public func hasLostCluster(at now: Instant) -> Bool {
-        let patience: Duration = .milliseconds(settings.leaselessMilliseconds)
-        return swim.isStranded && identity.cluster != 0 && !hasDisk && trust.gaveUpVoteAt == nil
-            && now >= lease.end && now >= leaselessSince.advanced(by: patience)
-    }
-
     /// Drops the lease if others have declared this process dead.
     ///
     /// Other nodes may already serve its keys. The local clock cannot be trusted to show that,
@@ -208,6 +200,9 @@ extension ControlPlaneInstance {
         case .memberChanged(let member):
             noteMember(member, &effects)
             if forgotten.contains(member.id) { forgetDead(member.id) }
+            if member.status == .suspect || member.status == .dead {
+                forgetLostNearMember(member.id, bootID: member.bootID)
+            }
         case .memberForgotten(let id): reportedMembers[id] = nil
         case .datagramsBlocked(let member, let isBlocked):
             effects.append(
@@ -236,6 +231,10 @@ extension ControlPlaneInstance {
     }
 
     private mutating func forgetDead(_ node: NodeID) {
+        if swim.member(node)?.status.isLive == false { removeFromGossip(node) }
+    }
+
+    mutating func removeFromGossip(_ node: NodeID) {
         var changes: [SWIMInstance.Effect] = []
         swim.forget(node, effects: &changes)
         for case .memberForgotten(let id) in changes { reportedMembers[id] = nil }

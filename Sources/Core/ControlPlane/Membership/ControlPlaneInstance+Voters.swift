@@ -13,28 +13,13 @@ extension ControlPlaneInstance {
         let present = raft.configuration
         if let learner = newLearner(present) { return .addLearner(learner) }
         return voterChange(topology, at: now)
-            ?? stranger(among: present.learners.filter(isBystander), topology, at: now).map {
-                .remove($0)
-            }
     }
 
     /// The number of voters that the cluster should have.
     var wantedVoters: Int {
         let present = raft.configuration
-        let learners = present.learners.count { !isBystander($0) && !hasDeparted($0) }
+        let learners = present.learners.count { !hasDeparted($0) }
         return settings.voters(size: present.voters.count + learners)
-    }
-
-    /// Returns true for a near node that neither votes nor has a disk to do so.
-    private func isBystander(_ node: NodeID) -> Bool {
-        isNear(node) && leaderState?.entry(node)?.hasDisk != true
-            && !raft.configuration.voters.contains(node)
-    }
-
-    /// Returns true if gossip, or else the routing table, knows `node` as a near node.
-    func isNear(_ node: NodeID) -> Bool {
-        swim.member(node)?.metadata.isNear
-            ?? state.topology?.members.contains { $0.id == node && $0.isNear } ?? false
     }
 
     private func voterChange(
@@ -43,9 +28,7 @@ extension ControlPlaneInstance {
         guard let leaderState else { return nil }
         let (present, wanted) = (raft.configuration, wantedVoters)
         let fit = candidates(topology, present, at: now)
-        let members = present.members.filter {
-            !isBystander($0) && !(fit.isEmpty && mayKeepVote($0))
-        }
+        let members = present.members.filter { !(fit.isEmpty && mayKeepVote($0)) }
         if let stranger = stranger(among: members, topology, at: now) {
             // If one of three healthy voters is leaving, add its replacement first: four voters
             // survive a failure, but two do not.
@@ -192,10 +175,9 @@ extension ControlPlaneInstance {
         // While the list is full, dead members must be removed first.
         guard !present.isFull else { return nil }
         let members = Set(present.members)
-        let new = swim.members.filter {
+        return swim.members.first {
             $0.status == .alive && !members.contains($0.id) && !hasDeparted($0.id)
-        }
-        return (new.first { !$0.metadata.isNear } ?? new.first)?.id
+        }?.id
     }
 
     /// Returns a Raft member to remove, because it is neither in the routing table nor alive.

@@ -24,8 +24,8 @@ struct Founding: Sendable {
     /// that it sees.
     ///
     /// A node founds the cluster if it sees enough nodes and has the lowest ID of those that can
-    /// found a cluster. Near nodes do not count: there may be any number of them, on both sides of
-    /// a partition.
+    /// found a cluster. Near members of 0.5.0 do not count: there may be any number of them, on
+    /// both sides of a partition.
     static func isDue(at node: NodeID, expecting count: Int, members: [SWIMInstance.Member]) -> Bool
     {
         let present = members.count { $0.status == .alive && !$0.metadata.isNear }

@@ -172,7 +172,7 @@ extension ControlPlaneInstance {
         guard let leaderState else { return false }
         let half: Duration = .milliseconds(settings.leaseMilliseconds / 2)
         return members.contains {
-            now > leaderState.leaseless(since: $0).advanced(by: half) && !isNear($0)
+            now > leaderState.leaseless(since: $0).advanced(by: half)
         }
     }
 
@@ -184,11 +184,11 @@ extension ControlPlaneInstance {
     /// Balancing after each of many nodes would move the same arcs several times.
     private func areMoreJoining(_ topology: Topology, at now: Instant) -> Bool {
         let hasJoined = leaderState?.arrivals.contains {
-            now < $0.at.advanced(by: Self.joiningTime) && !isNear($0.id)
+            now < $0.at.advanced(by: Self.joiningTime)
         }
         return hasJoined == true
             && swim.members.contains {
-                $0.status == .alive && !$0.metadata.isNear && topology.memberIndex(of: $0.id) == nil
+                $0.status == .alive && topology.memberIndex(of: $0.id) == nil
                     && !hasDeparted($0.id) && remainingQuarantine(of: $0, at: now) == .zero
             }
     }

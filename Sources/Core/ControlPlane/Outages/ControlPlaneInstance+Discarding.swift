@@ -16,18 +16,6 @@ extension ControlPlaneInstance {
         }
     }
 
-    /// True if this is a restarted near node that has a current table, and so can forward commands.
-    ///
-    /// It gets no lease until that of its previous process has ended, which clients cannot wait
-    /// for.
-    public var mayForwardBeforeAdmission: Bool {
-        guard member.isNear, let topology, let commitIndex = reopening.commitIndex else {
-            return false
-        }
-        return appliedIndex >= commitIndex && installedEpoch >= topology.epoch
-            && topology.members.contains { $0.id == id && $0.bootID < identity.bootID }
-    }
-
     /// Lets this process answer clients once its loops have a table with nothing left to discard.
     mutating func continueReopening(_ effects: inout [Effect]) {
         guard lease.isReopening else { return }

@@ -21,13 +21,11 @@ public final class BackupPlan: Sendable {
 
     var isListed: Bool { id != nil }
 
-    /// The prefixes whose items this node protects from eviction; a near node has only copies.
+    /// The prefixes whose items this node protects from eviction.
     ///
     /// It is nil for a node that is not in the table, because that may get its items back.
     var reservedPrefixes: [[UInt8]]? {
-        table.ownIndex.map {
-            table.topology.members[$0].isNear ? [] : table.topology.ring.backups.prefixes
-        }
+        table.ownIndex == nil ? nil : table.topology.ring.backups.prefixes
     }
 
     /// Collects the backups in `table` that involve this node's current process, `bootID`.

@@ -31,7 +31,8 @@ struct BackupPiece {
 extension Topology {
     /// True if the table lists each arc's backup nodes, which then stay while the arc moves.
     ///
-    /// It is false while a member runs 0.3.0 (`Topology+OwnerBackups.swift`).
+    /// It is false in old logs, and in the first table of every backup
+    /// (`Earlier/Topology+OwnerBackups.swift`).
     public var hasBackupRoles: Bool { !backedUpArcs.isEmpty }
 
     /// The marks between which nothing about backups differs.

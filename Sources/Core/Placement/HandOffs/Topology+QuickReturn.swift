@@ -8,7 +8,7 @@ extension Topology {
     /// Returns the record of a hand-off's target if all the arcs can go back to it quickly.
     public func quickReturn(of handOff: HandOff) -> PreviousOwner? {
         guard handOff.phase == .copying, crossing == nil, hasBackupRoles || ring.backups.isEmpty,
-            members.allSatisfy({ $0.protocolVersion >= Witnesses.protocolVersion }),
+            supportsFastFailover,
             let former = previousOwners.first(where: { $0.id == handOff.target }),
             former.mayReturnQuickly, former.bootID == handOff.targetBootID
         else { return nil }

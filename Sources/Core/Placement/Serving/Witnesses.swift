@@ -40,9 +40,8 @@ public struct Witnesses: Equatable, Sendable {
     /// Returns the list of those `wanted` that are members, or an empty one if that is not valid.
     fileprivate func listing(_ wanted: [NodeID], in table: Topology) -> Witnesses {
         let present = table.members.map(\.id).filter(wanted.contains).sorted()
-        let isSupported = table.members.allSatisfy { $0.protocolVersion >= Self.protocolVersion }
         var next = self
-        next.nodes = isSupported && present.count >= Self.fewest ? present : []
+        next.nodes = table.supportsFastFailover && present.count >= Self.fewest ? present : []
         if next.nodes != nodes { next.since = table.epoch }
         return next
     }

@@ -63,7 +63,7 @@ extension ClusterRouter {
 
     @usableFromInline
     mutating func fetchCopy(for read: KeyedCommand, _ held: HeldKey) {
-        copies.fetch(read.key, read.hash, held, &forwarder, &responder.effects)
+        copies.fetch(read.key, read.hash, held, &forwarder)
     }
 
     /// Serves a command that no shard of this node has answered.

@@ -144,7 +144,7 @@ struct CopyKeeper: ~Copyable {
     /// No new request is sent if the copy was requested recently.
     func fetch(
         _ key: UnsafeRawBufferPointer, _ hash: KeyHash, _ held: HeldKey,
-        _ forwarder: inout Forwarder, _ effects: inout [RouterEffect]
+        _ forwarder: inout Forwarder
     ) {
         let now = forwarder.now
         let isOfArc = roles.isOfArc(hash)
@@ -158,7 +158,7 @@ struct CopyKeeper: ~Copyable {
             $0.beginFetch(
                 key.bytes, hash, lease: held.lease, session: session, isOfArc: isOfArc, at: now)
         }
-        if let question { forwarder.sendMessage(.fetch(question), to: owner, &effects) }
+        if let question { forwarder.sendMessage(.fetch(question), to: owner) }
     }
 
     /// Stores a copy that the key's owner sent in reply to a fetch, unless this address hides it.
@@ -234,15 +234,13 @@ struct CopyKeeper: ~Copyable {
 
     /// Sends renewal requests for the leases that are due.
     @inline(__always)
-    mutating func renewLeases(_ forwarder: inout Forwarder, _ effects: inout [RouterEffect]) {
+    mutating func renewLeases(_ forwarder: inout Forwarder) {
         guard let due = renewalDue, forwarder.now >= due else { return }
-        sendRenewals(&forwarder, &effects)
+        sendRenewals(&forwarder)
     }
 
     @inline(never)
-    private mutating func sendRenewals(
-        _ forwarder: inout Forwarder, _ effects: inout [RouterEffect]
-    ) {
+    private mutating func sendRenewals(_ forwarder: inout Forwarder) {
         let now = forwarder.now
         let bootID = forwarder.bootID
         nextRenewal = now + Interval(nanoseconds: ReadSessions.renewalInterval)
@@ -279,6 +277,6 @@ struct CopyKeeper: ~Copyable {
             forwarder.sendMessage(.renewal(renewal), toLender: member.id)
             if isGuest { forwarder.awaitLease(from: member.id, host) }
         }
-        near?.tend(&forwarder, &effects)
+        near?.tend(&forwarder)
     }
 }

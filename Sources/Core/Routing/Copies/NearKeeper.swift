@@ -52,9 +52,8 @@ struct NearKeeper {
 
     /// Assigns a read lease to every member that may own keys.
     mutating func install(_ table: RoutingTable) {
-        cells = table.topology.members.enumerated().map { [host] place, member in
-            guard place != table.ownIndex, member.weight > 0 || !member.isNear else { return nil }
-            return host.useLeases(of: member.id) { $0.slot(of: member.id) }
+        cells = zip(table.topology.members, table.linkedMembers).map { [host] member, isLinked in
+            isLinked ? host.useLeases(of: member.id) { $0.slot(of: member.id) } : nil
         }
     }
 
@@ -264,7 +263,7 @@ struct NearKeeper {
     /// Removes some expired or unprofitable copies, and tells the owners which copies are gone.
     ///
     /// Event loop 0 calls this whenever it renews the leases.
-    mutating func tend(_ forwarder: inout Forwarder, _ effects: inout [RouterEffect]) {
+    mutating func tend(_ forwarder: inout Forwarder) {
         let now = forwarder.now
         let before = programReads
         let cells = cells
@@ -302,8 +301,7 @@ struct NearKeeper {
         programReads = reads
         if !releases.isEmpty { RegionHeader.settle() }
         for (member, release) in releases where directory(at: member, forwarder.links) != nil {
-            forwarder.sendMessage(
-                .release(release), to: table.topology.members[member].id, &effects)
+            forwarder.sendMessage(.release(release), to: table.topology.members[member].id)
         }
     }
 }

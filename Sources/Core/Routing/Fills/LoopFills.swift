@@ -142,9 +142,7 @@ struct LoopFills {
         }
         for win in wins.removeValue(forKey: connection) ?? [] {
             if let owner = win.owner {
-                forwarder.sendMessage(
-                    .fillGivenUp(win.hash, request: owner.request), to: owner.id, &responder.effects
-                )
+                forwarder.sendMessage(.fillGivenUp(win.hash, request: owner.request), to: owner.id)
             } else {
                 release(win.hash, of: connection, request: nil, at: now)
             }
@@ -220,8 +218,7 @@ struct LoopFills {
         _ forwarder: inout Forwarder, _ responder: inout Responder
     ) {
         if reply.fill == .won, responder.replies.client(of: request.connection) == nil {
-            forwarder.sendMessage(
-                .fillGivenUp(request.hash, request: identifier), to: owner, &responder.effects)
+            forwarder.sendMessage(.fillGivenUp(request.hash, request: identifier), to: owner)
         } else if reply.fill == .won {
             let win = Win(hash: request.hash, since: forwarder.now, owner: (owner, identifier))
             note(win, of: request.connection)
@@ -230,8 +227,7 @@ struct LoopFills {
             let key = forwarder.asGuest == nil ? nil : reads.key(of: request.connection)
             if forwarder.asGuest != nil && key == nil { return }
             forwarder.sendMessage(
-                key.map { .fillOfKeyAwaited($0) } ?? .fillAwaited(request.hash), to: owner,
-                &responder.effects)
+                key.map { .fillOfKeyAwaited($0) } ?? .fillAwaited(request.hash), to: owner)
         }
     }
 

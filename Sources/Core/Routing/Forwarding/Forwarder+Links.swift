@@ -4,11 +4,6 @@ internal import Placement
 public import Primitives
 
 extension Forwarder {
-    /// The time for which a temporary link stays after its last message.
-    private static let temporaryLinkTime = Interval.seconds(5)
-    /// The number of messages that wait for a temporary link to open; more are dropped.
-    static let waitingMessageLimit = 64
-
     // MARK: Opening and closing
 
     /// Sends the requests that were waiting for a link to open.
@@ -31,8 +26,6 @@ extension Forwarder {
         // The peer may be a new process with a different clock, so reset the clock offset.
         opened.pointee.state.open(ClockOffset(clock, at: heardAt))
         links.activate(opened)
-        for message in opened.pointee.waitingMessages { append(message, to: opened) }
-        opened.pointee.waitingMessages = []
         wake(.opening, on: link, &responder)
     }
 
@@ -40,7 +33,6 @@ extension Forwarder {
     public mutating func closed(_ link: Int, _ responder: inout Responder) {
         guard let closed = links[link] else { return }
         links.activate(closed)
-        closed.pointee.waitingMessages = []
         closed.pointee.askingGuests = []
         for request in closed.pointee.state.close() { lose(request, on: closed, &responder) }
         wake(.opening, on: link, &responder)
@@ -48,9 +40,7 @@ extension Forwarder {
     }
 
     mutating func removeIfRetired(_ number: Int, _ responder: inout Responder) {
-        guard let link = links[number], link.pointee.isRetiring, !link.pointee.isAwaited,
-            now >= link.pointee.keptUntil
-        else {
+        guard let link = links[number], link.pointee.isRetiring, !link.pointee.isAwaited else {
             return
         }
         closed(number, &responder)
@@ -64,48 +54,19 @@ extension Forwarder {
     ///
     /// Dropping is safe: a holder that misses an invalidation loses its copies when its session
     /// expires, and hot key announcements are repeated.
-    public mutating func sendMessage(
-        _ body: CoherenceMessage.Body, to node: NodeID, _ effects: inout [RouterEffect]
-    ) {
-        sendMessage(CoherenceMessage(sender: id, body: body).protobuf, to: node, &effects)
+    public mutating func sendMessage(_ body: CoherenceMessage.Body, to node: NodeID) {
+        sendMessage(CoherenceMessage(sender: id, body: body).protobuf, to: node)
     }
 
     /// Sends an already encoded message to a node if its link is open and not full.
-    ///
-    /// A message from one near node to another, such as a query about hot keys, opens a temporary
-    /// link.
-    public mutating func sendMessage(
-        _ message: [UInt8], to node: NodeID, _ effects: inout [RouterEffect]
-    ) {
-        guard let place = table?.topology.memberIndex(of: node), node != id else {
-            if let link = openLink(to: node) { append(message, to: link) }
-            return
-        }
-        if let link = links.number(at: place).flatMap({ links[$0] }) {
-            return append(message, to: link)
-        }
-        guard let link = temporaryLink(at: place, &effects) else { return }
-        link.pointee.keptUntil = now + Self.temporaryLinkTime
-        if link.pointee.state.open != nil {
+    public mutating func sendMessage(_ message: [UInt8], to node: NodeID) {
+        if let place = table?.topology.memberIndex(of: node), let number = links.number(at: place),
+            let link = links[number]
+        {
             append(message, to: link)
-        } else if link.pointee.waitingMessages.count < Self.waitingMessageLimit {
-            link.pointee.waitingMessages.append(message)
+        } else if let link = openLink(to: node) {
+            append(message, to: link)
         }
-    }
-
-    /// Returns the temporary link to the member with this index, and adds it if necessary.
-    private mutating func temporaryLink(
-        at place: Int, _ effects: inout [RouterEffect]
-    ) -> UnsafeMutablePointer<Link>? {
-        guard let member = table?.topology.members[place] else { return nil }
-        let known = links.places.firstIndex {
-            $0?.pointee.member.id == member.id && $0?.pointee.member.peer == member.peer
-        }
-        if let known { return links[known] }
-        let number = links.add(to: member)
-        links[number]?.pointee.isRetiring = true
-        effects.append(.connect(link: number))
-        return links[number]
     }
 
     mutating func append(_ message: [UInt8], to link: UnsafeMutablePointer<Link>) {

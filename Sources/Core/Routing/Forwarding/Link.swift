@@ -91,12 +91,8 @@ struct Link: ~Copyable {
     var openings = 0
     /// True if the peer is suspected to have failed, in which case it gets no requests.
     var isSuspect = false
-    /// True if the link stays only for outstanding replies, or until ``keptUntil``.
+    /// True if the link stays only for outstanding replies.
     var isRetiring = false
-    /// The time until which a temporary link between two near nodes stays for further messages.
-    var keptUntil = Instant.distantPast
-    /// The messages that wait for a temporary link to open.
-    var waitingMessages: [[UInt8]] = []
     /// The number of requests in flight at which new ones wait.
     let busyRequests: Int
     /// True if connections are paused until this link is less busy.

@@ -130,7 +130,7 @@ public struct LinkTable: ~Copyable {
     ) -> [Int] {
         let isLinked = table.linkedMembers
         return table.topology.members.enumerated().map { place, member in
-            // An owner that was removed still needs its links to invalidate the near nodes' copies.
+            // An owner that was removed still needs its links to invalidate near members' copies.
             guard isLinked[place] || table.ownIndex == nil else { return -1 }
             let known = former.first { number in
                 self[number]?.pointee.member.id == member.id
@@ -152,7 +152,7 @@ public struct LinkTable: ~Copyable {
         hasLeaseLinks ? self[leaseNumbers[place]] : nil
     }
 
-    /// Returns the link to the member with this index, or nil if it has no lasting link.
+    /// Returns the link to the member with this index, or nil if it has none.
     public func number(at place: Int) -> Int? {
         numbers.indices.contains(place) && numbers[place] >= 0 ? numbers[place] : nil
     }

@@ -171,7 +171,7 @@ extension Forwarder {
         _ host: any RouterHost, _ responder: inout Responder
     ) {
         guard let link = host.useSessions({ $0.link(of: session, holder) }) else {
-            return sendMessage(body, to: holder, &responder.effects)
+            return sendMessage(body, to: holder)
         }
         let message = CoherenceMessage(sender: id, body: body).protobuf
         let connection = ConnectionNumber(bits: link.connection)

@@ -1,6 +1,6 @@
 // The checks of everything that a guest sends, other than the commands in its requests.
 //
-// A guest is a near node that is no member. It has only an account, so an owner trusts it no more
+// A guest is a near node, seen from an owner. It has only an account, so an owner trusts it no more
 // than a client. The event loop checks its commands like a client's.
 public import Coherence
 import Primitives

@@ -12,11 +12,7 @@ internal import Primitives
 enum NearKeyReport {
     /// Returns nil if the cluster has no near nodes; call this only on an event loop of the owner.
     static func json(_ key: [UInt8], isHot: Bool, _ shared: NodeShared) -> JSONText? {
-        guard let topology = shared.topology,
-            topology.members.contains(where: \.isNear) || shared.cluster?.guests.isEmpty == false
-        else {
-            return nil
-        }
+        guard shared.cluster?.guests.isEmpty == false else { return nil }
         let (hash, shards) = (KeyHash(of: key.span.bytes), shared.shards.access)
         let facts = shards.withShard(shards.shard(of: hash)) {
             $0.rounds.nearFacts(hash, isHot: isHot)

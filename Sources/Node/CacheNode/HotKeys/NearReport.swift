@@ -50,12 +50,9 @@ extension NodeShared {
     /// Its client address would not identify it, because near nodes listen on 127.0.0.1.
     func nearName(of id: NodeID) -> String? {
         if id == ClusterHeat.guests { return "near nodes" }
-        let member = topology.flatMap { table in table.memberIndex(of: id).map { table.members[$0] }
-        }
-        guard let known = member ?? (id == cluster?.member.id ? cluster?.member : nil) else {
-            return cluster?.guests.name(of: id)
-        }
-        return known.isNear ? known.name : nil
+        if let own = cluster?.member, id == own.id { return configuration.isNear ? own.name : nil }
+        return cluster?.guests.name(of: id)
+            ?? topology?.members.first { $0.id == id && $0.isNear }?.name
     }
 
     /// The newest topology; nil on a standalone node, and before the node has joined.

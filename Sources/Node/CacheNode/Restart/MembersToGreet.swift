@@ -4,7 +4,7 @@ internal import Placement
 
 /// Other members of the cluster, which the running process passes to its check as lines of text.
 struct MembersToGreet {
-    /// The most members that are greeted, all at once; owners come before near nodes.
+    /// The most members that are greeted, all at once.
     private static let limit = 64
 
     private(set) var members: [(name: String?, peer: NodeAddress)] = []
@@ -15,8 +15,7 @@ struct MembersToGreet {
     /// Lists the other members in a node's routing table.
     init(of shared: NodeShared) {
         let others = shared.topology?.members.filter { $0.id != shared.cluster?.member.id } ?? []
-        members = (others.filter { !$0.isNear } + others.filter(\.isNear)).prefix(Self.limit)
-            .map { ($0.name, $0.peer) }
+        members = others.prefix(Self.limit).map { ($0.name, $0.peer) }
     }
 
     /// Decodes ``encoded``.

@@ -46,7 +46,7 @@ struct ClusterStatus {
             return
         }
         let topics: [(String, [StatusCheck])] = [
-            ("serving", facts.serving), ("near-nodes", facts.nearNodes),
+            ("serving", facts.serving), ("near-nodes", facts.nearMembers + facts.nearNodes),
             ("resilience", facts.resilience + facts.sessionAdvice),
             ("freshness", facts.freshness), ("hot-keys", [facts.heat]),
             ("capacity", facts.capacity), ("versions", [facts.versions]),

@@ -3,7 +3,7 @@ internal import Coherence
 internal import NodeControl
 internal import Primitives
 
-/// The state of the near nodes that are no members.
+/// The state of the near nodes.
 struct FleetFacts {
     /// A machine whose login is refused, and an owner that refuses it.
     struct Refusal {

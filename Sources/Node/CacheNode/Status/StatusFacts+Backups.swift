@@ -36,9 +36,9 @@ extension StatusFacts {
 
     /// The use of each node's reserve; empty if no key is backed up.
     var reserveRows: [JSONText] {
-        guard topology?.ring.backups.isEmpty == false else { return [] }
+        guard guestCheck == nil, topology?.ring.backups.isEmpty == false else { return [] }
         return nodes.sorted { $0.name < $1.name }.compactMap { node in
-            guard !node.isNear, let limit = node.health.reserveBytes else { return nil }
+            guard let limit = node.health.reserveBytes else { return nil }
             var row = JSONText()
             row.add("name", node.name)
             row.add("bytes", node.health.backupBytes)
@@ -83,7 +83,7 @@ extension NodeShared {
     func findUnprotectedSessions(in topology: Topology) {
         var counts: [SessionKeys.Match: Int] = [:]
         let list = topology.ring.backups
-        if whyUsageIsUnknown == nil, topology.members.count(where: { !$0.isNear }) > 1 {
+        if whyUsageIsUnknown == nil, topology.members.count > 1 {
             usage.forEachKey { key in
                 guard let match = SessionKeys.match(key), !list.contains(key.bytes) else { return }
                 counts[match, default: 0] += 1

@@ -13,9 +13,7 @@ extension StatusFacts {
     /// Says whether a hot key overloads a node.
     var heat: StatusCheck {
         guard let hotKeys else { return .ok("Hot keys are not detected (--hot-keys off).") }
-        let entries = nodes.filter { !$0.isNear }.map {
-            ($0.name, Double($0.load?.clientKeys ?? 0))
-        }
+        let entries = nodes.map { ($0.name, Double($0.load?.clientKeys ?? 0)) }
         if let key = hotKeys.first, key.operations >= Self.leastHeat, entries.count > 1,
             let (name, most) = entries.max(by: { $0.1 < $1.1 }),
             case let total = entries.reduce(0, { $0 + $1.1 }),

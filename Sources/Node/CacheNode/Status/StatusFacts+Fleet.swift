@@ -1,5 +1,5 @@
-// How the near nodes that are no members fare. A large fleet always has a machine that is slow or
-// gone, so those are only named. A machine whose programs lack a cache gets a warning.
+// The state of the near nodes. A large fleet always has a machine that is slow or gone, so those
+// are only named. A machine whose programs lack a cache gets a warning.
 internal import Coherence
 internal import Placement
 internal import Primitives
@@ -22,6 +22,18 @@ extension StatusFacts {
                     + " node's socket names them.")
         let isQuiet = warnings.isEmpty && !fleet.guests.isEmpty
         return (isQuiet ? [.ok("No connected near node reports a problem.")] : warnings) + remarks
+    }
+
+    /// The warning about near nodes of 0.5.0 that have joined as members.
+    var nearMembers: [StatusCheck] {
+        let names = topology?.members.filter(\.isNear).map(\.name) ?? []
+        guard !names.isEmpty else { return [] }
+        let state = names.count == 1 ? "is still a member" : "are still members"
+        return [
+            .warning(
+                "\(Self.count(names.count, "near node")) \(state): \(Self.list(names)).",
+                "This release cannot run there. On each machine, \(Member.nearUpgradeStep).")
+        ]
     }
 
     private var refusedLogins: [StatusCheck] {

@@ -12,8 +12,7 @@ extension StatusFacts {
             if let backups { checks.append(backups) }
             guard checks.isEmpty else { return checks }
             if cluster != nil && topology == nil { return [Self.unknownLoss] }
-            let machine = nodes.first?.isNear == true ? "the only owner's" : "this"
-            return [.ok("The loss of \(machine) machine loses the whole cache.")]
+            return [.ok("The loss of this machine loses the whole cache.")]
         }
         if reasonNotReady == nil, let majority = majority(cluster.voters, topology) {
             checks.append(majority)
@@ -58,8 +57,8 @@ extension StatusFacts {
             )
         }
         // Nodes on one host may have been given different zones.
-        let servers = topology.members.filter { !$0.isNear }
-        let hosts = Dictionary(grouping: servers, by: \.peer.host).sorted { $0.key < $1.key }
+        let hosts = Dictionary(grouping: topology.members, by: \.peer.host)
+            .sorted { $0.key < $1.key }
         let groups = (topology.machines + (hosts.count > 1 ? hosts.map(\.value) : []))
             .map { $0.filter { able.contains($0.id) } }
         guard let voters = groups.first(where: { $0.count > spare }) else { return nil }
@@ -76,9 +75,8 @@ extension StatusFacts {
     }
 
     private func cost(_ problems: Problems, _ topology: Topology) -> StatusCheck {
-        let owners = topology.members.filter { !$0.isNear }
-        guard let worstLoss, reasonNotReady == nil, silent.allSatisfy(\.isNear),
-            cuts.allSatisfy({ $0.from.isNear || $0.to.isNear }),
+        let owners = topology.machines.joined()
+        guard let worstLoss, reasonNotReady == nil, silent.isEmpty, cuts.isEmpty,
             !roster.absent.contains(where: { absent in owners.contains { $0.name == absent.name } })
         else { return Self.unknownLoss }
         let unit = Self.unit(of: topology)

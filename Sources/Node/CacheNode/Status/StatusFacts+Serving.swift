@@ -21,12 +21,12 @@ extension StatusFacts {
                     advice: explanation(of: reasonNotReady) + absent)
             ]
         }
-        let checks = [absentOwners, waitingNodes, silentOwners, brokenLinks, failures, nearMembers]
+        let checks = [absentOwners, waitingNodes, silentOwners, brokenLinks, failures]
         guard checks.allSatisfy(\.isEmpty) else { return Array(checks.joined()) }
         let owners = roster.expected
         let all =
             owners <= 1 ? "The node is" : owners == 2 ? "Both nodes are" : "All \(owners) nodes are"
-        let near = fleet.guests.count + (topology?.members.count(where: \.isNear) ?? 0)
+        let near = fleet.guests.count
         let others = near == 0 ? "" : ", with \(Self.count(near, "near node"))"
         return [.ok("\(all) serving\(others).")]
     }
@@ -108,19 +108,17 @@ extension StatusFacts {
     /// The nodes that have not answered, although they are not known to be down.
     var silent: [Node] { nodes.filter { $0.load == nil && !isDown($0.name) } }
 
-    private func isDown(_ name: String) -> Bool {
-        roster.absent.contains { $0.name == name } || roster.deadNear.contains(name)
-    }
+    private func isDown(_ name: String) -> Bool { roster.absent.contains { $0.name == name } }
 
     private var silentOwners: [StatusCheck] {
-        let owners = silent.filter { !$0.isNear }
-        guard !owners.isEmpty else { return [] }
-        let responding = nodes.count { !$0.isNear && $0.load != nil && !isDown($0.name) }
-        let all = max(roster.expected, responding + owners.count)
+        let silent = silent
+        guard !silent.isEmpty else { return [] }
+        let responding = nodes.count { $0.load != nil && !isDown($0.name) }
+        let all = max(roster.expected, responding + silent.count)
         return [
             .warning(
                 "\(responding) of \(all) nodes are responding.",
-                "No report came from \(Self.names(owners)). Check the load there, and the network.")
+                "No report came from \(Self.names(silent)). Check the load there, and the network.")
         ]
     }
 
@@ -132,7 +130,7 @@ extension StatusFacts {
         guard let topology else { return [] }
         return sources.flatMap { node in
             node.health.unreachable.compactMap(topology.memberIndex).map { topology.members[$0] }
-                .filter { !isDown($0.name) && !($0.isNear && node.isNear) }.map { (node, $0) }
+                .filter { !isDown($0.name) && !$0.isNear }.map { (node, $0) }
         }
     }
 
@@ -184,26 +182,5 @@ extension StatusFacts {
                 "In the last \(OutcomeWindow.seconds) seconds, \(cause(worst.node.health.outcomes))"
                     + (others.isEmpty ? "" : " Also affected: \(Self.list(others))."))
         ]
-    }
-
-    private var nearMembers: [StatusCheck] {
-        var checks: [StatusCheck] = []
-        if let first = roster.deadNear.min() {
-            checks.append(
-                .warning(
-                    "\(Self.count(roster.deadNear.count, "near node")) vanished:"
-                        + " \(Self.list(roster.deadNear)).",
-                    "Programs there have no cache, and their dropped writes leave stale values."
-                        + " This warning ends after ten minutes. If the machine is gone, run:",
-                    run: "forget \(Self.quoted(first))"))
-        }
-        // Near nodes need not reach each other, and the owners report their own links to them.
-        if nodes.first?.isNear == false, case let near = silent.filter(\.isNear), !near.isEmpty {
-            checks.append(
-                .warning(
-                    "\(Self.count(near.count, "near node")) did not respond: \(Self.names(near)).",
-                    "Check the load there, and the network."))
-        }
-        return checks
     }
 }

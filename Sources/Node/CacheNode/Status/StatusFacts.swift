@@ -14,7 +14,6 @@ struct StatusFacts {
     struct Node {
         var id: NodeID?
         var name: String
-        var isNear = false
         /// Its load; nil if it did not answer in time.
         var load: CoherenceMessage.Load?
 
@@ -39,6 +38,7 @@ struct StatusFacts {
     var reasonNotReady: String?
     /// The cluster's figures; nil on a standalone node.
     var cluster: ClusterMetrics?
+    /// This node, and then the other members except for near members.
     var nodes: [Node] = []
     /// On a guest, the finding on its links, which is all that it knows.
     var guestCheck: StatusCheck?
@@ -88,13 +88,11 @@ extension StatusFacts {
             guard let table, let index = id.flatMap(table.topology.memberIndex) else {
                 // Any other node is a guest, or has left the table since it was asked.
                 guard id == own else { return nil }
-                let member = shared.cluster?.member
                 return Node(
-                    id: id, name: member?.name ?? shared.clientName,
-                    isNear: member?.isNear ?? false, load: load)
+                    id: id, name: shared.cluster?.member.name ?? shared.clientName, load: load)
             }
             let member = table.topology.members[index]
-            return Node(id: id, name: member.name, isNear: member.isNear, load: load)
+            return member.isNear ? nil : Node(id: id, name: member.name, load: load)
         }
         if let book = shared.cluster?.guests {
             let notes = nodes.flatMap { node in

@@ -36,6 +36,7 @@ package struct MemberListing {
         var setWeight: Int?
         var isDraining = false
         var quarantineSeconds = 0
+        /// True for a near member of 0.5.0.
         var isNear = false
         var awaitsClients = false
 
@@ -75,7 +76,7 @@ package struct MemberListing {
     var silentVoters: [String] = []
     var remedy: String?
     var failover: FailoverReport?
-    /// The near nodes that are no members.
+    /// The near nodes.
     var guests: [JSONText] = []
 
     package init(_ members: [Entry]) { self.members = members }

@@ -111,10 +111,8 @@ final class ClientFollowing {
     // MARK: Every node
 
     private func sendSample(_ topology: Topology, _ control: ControlThread) {
-        // A near node gets all keys of its programs, and a single node has nothing to forward.
-        let isWanted =
-            topology.followMode != .off && !control.cluster.member.isNear
-            && topology.members.count { !$0.isNear } > 1
+        // A single node has nothing to forward.
+        let isWanted = topology.followMode != .off && topology.members.count > 1
         var sample = control.cluster.samples.take(nextQuota: isWanted ? report.quota : 0)
         guard isWanted, sample.keyRate > 0 || !sample.keys.isEmpty, let leader = known.leader
         else { return }

@@ -60,7 +60,7 @@ struct ClientsAnswer {
         json.add("routing", Self.word(protection.routing))
         json.add("warnings", protection.warning.map { [$0] } ?? [])
         json.add("note", optional: protection.note)
-        json.add("members", topology.members.filter { !$0.isNear }.map(line(of:)))
+        json.add("members", topology.members.map(line(of:)))
         return json
     }
 
@@ -122,7 +122,7 @@ struct ClientsAnswer {
         return switch state {
         case .off where topology.placement.mayFollow: "following is off, so no keys are sampled"
         case .off: "a cluster with \(topology.ring.kind) placement does not follow its clients"
-        case .noTraffic where topology.members.count { !$0.isNear } < 2:
+        case .noTraffic where topology.members.count < 2:
             "a single node answers every request in one hop"
         case .noTraffic: "no keys have been sampled"
         case .learning: "too few different keys have been sampled yet"

@@ -86,7 +86,7 @@ struct OutageProtection {
     /// The reason why `auto` does not know which keys to protect, as the end of a sentence.
     private var doubt: String? {
         guard routing != .byKey, !topology.placement.clientsComputeOwners,
-            topology.members.count(where: { !$0.isNear }) > 1
+            topology.members.count > 1
         else { return nil }
         if topology.followMode == .off { return ", because it samples no keys" }
         if report.state == .oneNode { return ", because they ask one node only" }

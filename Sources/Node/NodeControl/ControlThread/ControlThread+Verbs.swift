@@ -447,7 +447,7 @@ extension ControlThread {
         json.add("leaving", cluster.member.name)
         answer(request, json)
         // Without a leader the request fails, and the node only counts as down.
-        if !cluster.member.isNear { submit(.retire) }
+        submit(.retire)
         node.askToStop()
     }
 

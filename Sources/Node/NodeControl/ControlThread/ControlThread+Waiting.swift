@@ -48,7 +48,7 @@ extension ControlThread {
     /// Logs that the node is serving, or what it is waiting for.
     func reportStart() {
         guard !start.isOver, cluster.isAnnounced.load(ordering: .acquiring) else { return }
-        guard now >= instance.lease.end, !instance.mayForwardBeforeAdmission else {
+        guard now >= instance.lease.end else {
             start.isOver = true
             return node.beginServing()
         }
@@ -63,7 +63,7 @@ extension ControlThread {
         if instance.topology != nil { return voterCount.whyNothingIsServed }
         let others = instance.swim.members.count { $0.status == .alive && !$0.metadata.isNear }
         let expected = cluster.configuration.bootstrapExpect
-        let present = others + (cluster.member.isNear ? 0 : 1)
+        let present = others + 1
         if instance.identity.cluster == 0, others > 0, expected > present {
             return "--bootstrap-expect requires \(expected) nodes; only \(present) are up"
         }

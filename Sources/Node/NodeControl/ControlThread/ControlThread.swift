@@ -47,7 +47,6 @@ final class ControlThread {
     /// The measured speed of hand-offs.
     var pace = HandOffPace()
     let following = ClientFollowing()
-    private var replacement = ClusterReplacement()
 
     let epoll: Int32
     let datagrams: [DatagramSocket]
@@ -185,7 +184,6 @@ final class ControlThread {
         if let flush = upkeep.sweptFlush { step(.flushesSwept(through: flush)) }
         following.tend(self)
         cluster.restart.note(instance.state.addresses.routing)
-        replacement.tend(self)
         publishMetrics()
         reportStart()
     }

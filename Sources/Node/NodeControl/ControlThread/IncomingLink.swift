@@ -277,7 +277,7 @@ extension ControlThread {
         // A node that has no cluster yet may open a control link to join one.
         let mayBeStranger = greeting.purpose == .control
         guard greeting.cluster == own || (mayBeStranger && (greeting.cluster == 0 || own == 0))
-        else { return ClusterReplacement.refusal }
+        else { return PeerGreeting.otherCluster }
         return nil
     }
 

@@ -39,7 +39,7 @@ struct OwnAddress {
         var next = Self.choose(
             among: found.map(\.host), present: text, bound: bound, isLocal: isLocal)
         if next.isEmpty, !found.isEmpty {
-            let others = members.filter { !$0.isNear }.prefix(Self.memberLimit).compactMap {
+            let others = members.prefix(Self.memberLimit).compactMap {
                 resolver.address(of: $0.client.host, port: $0.client.port)
             }
             next = Self.choose(

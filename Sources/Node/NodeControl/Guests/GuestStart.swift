@@ -1,4 +1,4 @@
-// Startup of a near node that is no member: it has no peer port, gossip or Raft.
+// Startup of a near node, which has no peer port, gossip or Raft.
 internal import Logging
 package import NodeTransport
 internal import Placement
@@ -20,9 +20,8 @@ package struct GuestStart: NodeStart {
         access = try GuestAccess(settings, name: name, clock)
         memory = KnownClusterFile(settings)
         let nowhere = NodeAddress(host: name, port: 0)
-        var member = Member(
+        let member = Member(
             name: name, id: access.greeting.id, weight: 0, client: nowhere, peer: nowhere)
-        member.isNear = true
         cluster = try ClusterShared(
             told, member: member, bootID: UInt64(clamping: clock.wallMicroseconds / 1_000),
             loops: loops, guest: access)

@@ -8,7 +8,7 @@ internal import Primitives
 internal import Routing
 internal import Synchronization
 
-/// Takes the place of ``ControlThread`` in a near node that is no member.
+/// Takes the place of ``ControlThread`` in a near node.
 final class GuestThread {
     /// The time from the first table until the guest is ready without some owner.
     private static let startTimeout = Interval.seconds(3)

@@ -64,7 +64,7 @@ final class TableSearch {
         let asked = probes + (membership.cluster == 0 ? remembered : [])
         let reasons = asked.compactMap { probe -> String? in
             let failure = probe.isAnsweredByLink ? "" : probe.lastFailure
-            let reason = foreign.contains(probe.place) ? ClusterReplacement.refusal : failure
+            let reason = foreign.contains(probe.place) ? PeerGreeting.otherCluster : failure
             return reason.isEmpty ? nil : "\(probe.place.text): \(reason)"
         }
         let remedy = "to use the other cluster, list only its nodes, and stop and start this node"

@@ -40,9 +40,9 @@ package struct ControlCounters: Sendable {
 /// Membership and consensus as one node sees them.
 package struct ClusterMetrics: Sendable {
     package var counters = ControlCounters()
-    /// Member counts by state, including this node but excluding near nodes.
+    /// Member counts by state, including this node.
     package var members: [(state: String, count: Int)] = []
-    /// The suspect and dead members, excluding near nodes.
+    /// The suspect and dead members.
     package var down: [(name: String, state: String)] = []
     package var leader: String?
     package var role = ""
@@ -127,13 +127,11 @@ extension ClusterMetrics {
         let instance = control.instance
         let (raft, swim) = (instance.raft, instance.swim)
         counters = control.counters
-        let others = swim.members.filter { !$0.metadata.isNear }
-        let statuses =
-            others.map(\.status) + (swim.myself.metadata.isNear ? [] : [swim.myself.status])
+        let statuses = swim.members.map(\.status) + [swim.myself.status]
         members = Self.states.map { state in
             (state.text, statuses.count { $0 == state.status })
         }
-        down = others.filter { $0.status == .suspect || $0.status == .dead }
+        down = swim.members.filter { $0.status == .suspect || $0.status == .dead }
             .map { ($0.metadata.name, "\($0.status)") }
         leader = raft.leader.map { control.name(of: $0) }
         role = raft.role.kind.rawValue
@@ -158,7 +156,7 @@ extension ClusterMetrics {
         problems.waitingCause = instance.topology == nil ? control.waitingCause : nil
         problems.reviewClients(control)
         problems.outdated = Self.outdated(among: swim.members + [swim.myself])
-        problems.quarantined = others.filter {
+        problems.quarantined = swim.members.filter {
             $0.status == .alive && instance.topology?.memberIndex(of: $0.id) == nil
                 && instance.remainingQuarantine(of: $0, at: control.now) > .zero
         }.map(\.metadata.name).sorted()

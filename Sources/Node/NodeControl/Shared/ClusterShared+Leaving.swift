@@ -25,7 +25,7 @@ extension ClusterShared {
             wait { answers.contains { $0.value == nil } }
             return answers.compactMap(\.value)
         }
-        if member.isNear { node.send(.returnLeases, loop: 0) }
+        if guest != nil { node.send(.returnLeases, loop: 0) }
         outages.use { $0.beginStop() }
         let end = node.clock.now.advanced(by: .seconds(configuration.deliveringSeconds))
         wait { outages.owesDeletes && node.clock.now < end }

@@ -10,8 +10,6 @@ package struct Roster: Sendable {
     /// The way in which an owner is absent.
     package enum Absence: Sendable { case suspect, dead, stopped }
 
-    /// The time for which a near node that vanished is reported; its machine may be gone for good.
-    private static let nearMemory = Duration.seconds(600)
     /// The time in which a running node is normally admitted.
     private static let admissionTime = Duration.seconds(5)
 
@@ -19,8 +17,6 @@ package struct Roster: Sendable {
     package var expected = 0
     /// The expected owners that are not known to run, by name.
     package var absent: [(name: String, absence: Absence)] = []
-    /// The near nodes that have recently vanished without leaving.
-    package var deadNear: [String] = []
     /// The running nodes that the table lacks, other than those in quarantine.
     package var unadmitted: [String] = []
     /// The voters that respond.
@@ -32,24 +28,22 @@ package struct Roster: Sendable {
         let (instance, now) = (control.instance, control.now)
         let book = instance.state.addresses
         guard let topology = instance.topology else { return }
-        for known in instance.swim.members + [instance.swim.myself] {
-            let (name, isNear) = (known.metadata.name, known.metadata.isNear)
-            if !isNear && known.status != .left { expected += 1 }
+        for known in instance.swim.members + [instance.swim.myself] where !known.metadata.isNear {
+            let name = known.metadata.name
+            if known.status != .left { expected += 1 }
             switch known.status {
             case .alive where topology.memberIndex(of: known.id) == nil:
                 guard known.since.duration(to: now) >= Self.admissionTime,
                     instance.remainingQuarantine(of: known, at: now) == .zero
                 else { continue }
                 unadmitted.append(name)
-            case .dead where isNear:
-                if known.since.duration(to: now) < Self.nearMemory { deadNear.append(name) }
             // A node whose stop has ended the majority does not leave gossip.
             case .dead
             where instance.state.operatorOverrides.drains.contains(
                 .init(known.id, bootID: known.bootID, isStop: true)):
                 absent.append((name, .stopped))
             case .dead: absent.append((name, .dead))
-            case .suspect where !isNear: absent.append((name, .suspect))
+            case .suspect: absent.append((name, .suspect))
             default: break
             }
         }

@@ -62,7 +62,6 @@ package final class SharedRestart: Sendable {
     private let keepsItems = Atomic<Bool>(false)
     /// True if clients are known to use a server list.
     private let hasServerLists = Atomic(false)
-    private let abandonsCluster = Atomic<Bool>(false)
     /// The times by which other members' successors are due.
     private let successors = Mutex<[NodeID: Instant]>([:])
 
@@ -90,9 +89,6 @@ package final class SharedRestart: Sendable {
     }
 
     // MARK: The old process
-
-    /// Sets whether the next process starts without a cluster, instead of succeeding this one.
-    func abandonCluster(_ abandons: Bool) { abandonsCluster.store(abandons, ordering: .releasing) }
 
     /// Posts a step and waits for its answer; nil if the control thread has ended without one.
     private func ask(_ input: OwnRestart.Input, _ cluster: ClusterShared) -> OwnRestart.Effect? {
@@ -123,11 +119,10 @@ package final class SharedRestart: Sendable {
         }
         succession.hasClosedWriters =
             hasClosedWriters || hasUnconfirmedChanges.load(ordering: .acquiring)
-        let abandons = abandonsCluster.load(ordering: .acquiring)
         return ClusterHandover(
-            succession: abandons ? nil : succession,
+            succession: succession,
             pausedAt: UInt64(clamping: pausedAt.load(ordering: .relaxed)),
-            deletes: deletes.withLock { $0 }, events: abandons ? [] : events.withLock { $0 },
+            deletes: deletes.withLock { $0 }, events: events.withLock { $0 },
             groups: cluster.outages.use { $0.groups }
         ).protobuf
     }

@@ -12,6 +12,9 @@ internal import Primitives
 
 /// The payload of the `hello` frame that starts a link.
 package struct PeerGreeting: Equatable {
+    /// The reason with which a node refuses a link from another cluster.
+    package static let otherCluster = "it belongs to another cluster"
+
     /// The purpose of the link.
     package enum Purpose: UInt8 {
         /// Client requests, from an event loop of the caller to an event loop of the listener.

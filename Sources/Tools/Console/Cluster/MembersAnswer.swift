@@ -14,12 +14,7 @@ package struct MembersAnswer: ClusterAnswer {
         var note: String {
             guard let draining else { return "" }
             var notes: [String] = []
-            if state == "dead" {
-                notes.append(
-                    near == true && !voter
-                        ? "a near node: its machine has no cache"
-                        : "restart it, or remove it with `kiln forget`")
-            }
+            if state == "dead" { notes.append("restart it, or remove it with `kiln forget`") }
             if draining { notes.append(weightInForce == 0 ? "drained" : "being drained") }
             if awaitsClients == true { notes.append("gets keys once clients list it") }
             if let trialS, trialS > 0, !inRing {
@@ -33,7 +28,7 @@ package struct MembersAnswer: ClusterAnswer {
         }
     }
 
-    /// A near node that is no member.
+    /// A near node that is connected to the asked node.
     struct NearNode: Decodable { let name, address: String }
 
     package let members: [Member]

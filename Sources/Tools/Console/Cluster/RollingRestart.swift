@@ -95,7 +95,8 @@ public struct RollingRestart: Report {
 
     private static func reasonToSkip(_ member: MembersAnswer.Member) -> String? {
         if member.state == "dead" || member.state == "left" { return "it is not running" }
-        return member.near == true ? "restart a near node on its own machine" : nil
+        guard member.near == true else { return nil }
+        return "it is a near member; replace join with servers on its own machine"
     }
 
     /// Waits until the node at `server` finds the cluster ready for the next restart.

@@ -72,6 +72,10 @@ struct ConfigCommand: ParsableCommand {
         func run() throws {
             let settings = try ServeStart.checked(
                 ServeSettings(file: ConfigurationFile(path: file)))
+            // Only the packaged name tells a near member's file from a cache node's.
+            if settings.settings["servers"] != nil || ("/" + file).hasSuffix("/near.conf") {
+                try NearCommand.refuseMembership(settings)
+            }
             do {
                 let node = try Self.node(of: settings)
                 try CacheNodeMain.check(node)

@@ -121,6 +121,13 @@ struct ServeStart {
         if node.cluster?.ring.backups.prefixes.contains([]) == true {
             warnings.append("--backup \(BackupCommand.costOfAllKeys)")
         }
+        if let cluster = node.cluster, cluster.weight == 0, cluster.guest == nil,
+            node.unixSocketPath != nil
+        {
+            warnings.append(
+                "a member with --weight 0 shares no memory at its Unix socket; for that, run"
+                    + " `kiln near`")
+        }
         return warnings
             + prefixes.filter { $0.1.joined().contains(UInt8(ascii: "*")) }.map {
                 "\($0.0) takes a prefix, not a pattern: its * matches only a literal *"

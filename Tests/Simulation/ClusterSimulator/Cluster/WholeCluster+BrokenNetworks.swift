@@ -94,10 +94,8 @@ extension WholeCluster {
     /// Breaks one member's name resolution, so that it can answer but cannot initiate contact.
     private mutating func blindMember() throws(Finding) {
         guard let index = nodes.indices.last(where: { $0 != leader }) else { return }
-        // A member needs two others to tell that the fault is its own, and a regular member does
-        // not count near nodes.
-        guard nodes.indices.count(where: { founding.isNear(index) || !founding.isNear($0) }) > 2
-        else { return }
+        // A member needs two others to tell that the fault is its own.
+        guard nodes.count > 2 else { return }
         world.note("drill: \(nodes[index].name) resolves no name")
         world.network.blind(index, by: 1)
         vigil = Vigil(property: "one accuser makes nobody avoid others", culprit: index)

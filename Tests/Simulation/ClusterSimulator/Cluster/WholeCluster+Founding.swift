@@ -10,7 +10,7 @@ import SWIM
 struct FoundingPlan {
     /// A node's part in the founding.
     enum Role {
-        case expects, expectsWithoutWeight, joins, near
+        case expects, expectsWithoutWeight, joins, joinsWithoutWeight
     }
 
     /// The moment at which a node is killed.
@@ -35,7 +35,8 @@ struct FoundingPlan {
                 if random.chance(permille: 500) { return .expects }
                 // The first machine always owns keys.
                 return index == 0
-                    ? .joins : random.pick([.expectsWithoutWeight, .joins, .near]) ?? .joins
+                    ? .joins
+                    : random.pick([.expectsWithoutWeight, .joins, .joinsWithoutWeight]) ?? .joins
             }
         }
         kill = random.chance(permille: 500) ? random.pick(Kill.allCases) : nil
@@ -45,10 +46,8 @@ struct FoundingPlan {
     /// The number of nodes that the founders wait for.
     var expectedCount: Int { roles.indices.count(where: expects) }
 
-    func isNear(_ index: Int) -> Bool { roles.indices.contains(index) && roles[index] == .near }
-
     func ownsNothing(_ index: Int) -> Bool {
-        isNear(index) || !roles.isEmpty && roles[index] == .expectsWithoutWeight
+        !roles.isEmpty && [.expectsWithoutWeight, .joinsWithoutWeight].contains(roles[index])
     }
 
     func expects(_ index: Int) -> Bool {
@@ -133,7 +132,7 @@ extension WholeCluster {
     func judgeFounding(_ event: Event) throws(Finding) {
         switch event {
         case .founded:
-            let running = nodes.count { $0.process != nil && !founding.isNear($0.index) }
+            let running = nodes.count { $0.process != nil }
             guard running < founding.expectedCount else { return }
             throw Finding(
                 "a founder waits for the expected nodes",

@@ -1,7 +1,7 @@
 // Nodes that keep copies in shared memory, as near nodes do, and the checks of those copies.
 //
-// The rules do not depend on a node's weight, so owners share memory too. That covers near nodes
-// that are given keys later, and puts shared memory into more seeds.
+// The rules do not depend on a node's weight, so members share memory here as well as guests.
+// That puts shared memory into more seeds.
 
 import Coherence
 import DataPlane

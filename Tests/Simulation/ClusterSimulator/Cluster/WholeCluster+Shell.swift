@@ -27,12 +27,10 @@ extension WholeCluster {
 
     func member(_ node: ClusterNode) -> Member {
         let host = "machine-\(node.index)"
-        var member = Member(
+        return Member(
             name: node.name, weight: node.weight, zone: node.zone,
             client: NodeAddress(host: host, port: 11_211),
             peer: NodeAddress(host: host, port: 21_211))
-        member.isNear = founding.isNear(node.index)
-        return member
     }
 
     /// Starts a machine's next process from the contents of its disk.

@@ -149,11 +149,10 @@ struct WholeCluster {
             meanGap: Self.meanGap)
         for index in 0..<options.nodes {
             let machine = Machine(clock: Machine.anyClock(at: 0, &havoc))
-            let (isFirst, isNear) = (index == 0, founding.isNear(index))
+            let isFirst = index == 0
             let node = ClusterNode(
                 index: index, machine: machine,
-                hasDisk: isFirst
-                    || !isNear && (!draw.chance(permille: 200) || settings.stop.keepsVote),
+                hasDisk: isFirst || !draw.chance(permille: 200) || settings.stop.keepsVote,
                 weight: isFirst || !founding.ownsNothing(index) && !draw.chance(permille: 70)
                     ? Int(draw.within(1...2)) : 0,
                 zone: draw.chance(permille: 500) ? "" : "z\(draw.below(3))",

@@ -81,8 +81,14 @@ struct NearFleet {
             weights.append((weights.last ?? 0) + pow(Double(rank), -0.99))
         }
         let members = (0..<count).map { NearStation.member($0, isOwner: $0 < Self.owners) }
-        let table = try NearWorld.placing { try Topology(founding: members, ring: RingSettings()) }
         for index in 0..<count {
+            // Like a guest, a near node links only to the owners, so its table has no other one.
+            let known = members.filter {
+                index < Self.owners || $0.weight > 0 || $0.id == NearStation.id(index)
+            }
+            let table = try NearWorld.placing {
+                try Topology(founding: known, ring: RingSettings())
+            }
             let region =
                 index < Self.owners
                 ? nil : NearMemory(bootID: 1, in: NearMemory.Pages(isCleared: false), &random)

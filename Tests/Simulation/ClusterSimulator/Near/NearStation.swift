@@ -30,15 +30,13 @@ final class NearStation {
 
     /// Returns the members of a table in which one station owns all keys.
     static func members(owner: Int) -> [Member] {
-        (0...near).map { member($0, isOwner: $0 == owner, isNear: $0 == near) }
+        (0...near).map { member($0, isOwner: $0 == owner) }
     }
 
-    static func member(_ station: Int, isOwner: Bool, isNear: Bool = true) -> Member {
+    static func member(_ station: Int, isOwner: Bool) -> Member {
         let address = NodeAddress(host: "n\(station)", port: 1)
-        var member = Member(
+        return Member(
             name: address.host, weight: isOwner ? 1 : 0, client: address, peer: address)
-        member.isNear = isNear && !isOwner
-        return member
     }
 
     /// Creates a process, which is that of a near node if it has a region.

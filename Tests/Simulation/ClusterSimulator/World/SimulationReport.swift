@@ -22,7 +22,7 @@ public struct SimulationOptions: Sendable {
     public var hasGuests = false
     /// True if every simulated cluster is created with the fast failover.
     public var failsOverFast = false
-    /// True if near nodes that are no members take part during the faults.
+    /// True if near nodes take part during the faults.
     ///
     /// A third of the seeds have them, whichever of two or three cluster sizes a seed gets.
     var usesGuests: Bool { hasGuests || seed % 9 >= 6 }

@@ -301,8 +301,7 @@ extension WholeCluster {
         }
         guard settings.movesItems, staying.count > 1, let sender = place.sender else { return }
         let holders = [before.members[sender].id] + place.roles.filter(\.isWhole).map(\.node)
-        // A near member is never a backup node, even if an operator has given it keys.
-        guard staying.contains(where: { !$0.isNear && !holders.contains($0.id) }) else { return }
+        guard staying.contains(where: { !holders.contains($0.id) }) else { return }
         let drained = before.members.first { member in
             member.weight > 0 && holders.contains(member.id)
                 && after.lists(member.id, bootID: member.bootID)

@@ -72,7 +72,7 @@ extension WholeCluster {
             guard let control = leaderControl, let table = control.topology, unrest == nil else {
                 continue
             }
-            guard table.members.count(where: { $0.weight > 0 && !$0.isNear }) > 1 else {
+            guard table.members.count(where: { $0.weight > 0 }) > 1 else {
                 return nil
             }
             if table.epoch != epoch { (since, epoch) = (world.now, table.epoch) }

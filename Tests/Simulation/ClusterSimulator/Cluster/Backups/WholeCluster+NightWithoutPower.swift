@@ -15,7 +15,7 @@ extension WholeCluster {
 
     /// Stops all nodes, starts all but one, and later that one.
     mutating func stopAllAndStartMajority(_ values: inout [Int: String]) throws(Finding) {
-        let machines = nodes.filter { !founding.isNear($0.index) }
+        let machines = Array(nodes)
         guard settings.movesItems, machines.count > 2, values.count > 1,
             try restoreSetup(of: machines), let absent = backups.random.pick(machines)
         else { return }

@@ -17,7 +17,7 @@ extension WholeCluster {
         guard try awaitProtection() != nil, isMissingNoDisk, settings.movesItems,
             !values.isEmpty,
             leaderControl?.state.operatorOverrides.isPaused == false,
-            let owners = leaderControl?.topology?.members.filter({ $0.weight > 0 && !$0.isNear }),
+            let owners = leaderControl?.topology?.members.filter({ $0.weight > 0 }),
             owners.count > 2, let event = backups.random.pick(PlannedEvent.allCases),
             let subject = backups.random.pick(
                 nodes.dropFirst().filter { node in owners.contains { $0.id == node.id } })

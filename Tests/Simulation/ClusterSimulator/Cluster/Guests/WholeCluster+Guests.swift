@@ -1,4 +1,4 @@
-// Near nodes that are no members. They run the same routers as the members, and start, stop, die,
+// Near nodes, which are guests. They run the same routers as the members, and start, stop, die,
 // pause and lose links on top of all other faults.
 import Coherence
 import ControlPlane

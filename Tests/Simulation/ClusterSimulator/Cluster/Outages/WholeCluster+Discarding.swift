@@ -83,7 +83,7 @@ extension WholeCluster {
     ) throws(Finding) {
         let (node, (home, since)) = (nodes[connection.machine], pool.homes[operation.key])
         let start = pool.starts[node.index]
-        guard home.includes(node.index), !founding.isNear(node.index),
+        guard home.includes(node.index),
             operation.kind != .flush, let process = node.process,
             process.bootID == connection.bootID, let admission = pool.admissions[node.id],
             max(since, admission) + PoolLedger.spreading < start, !isInPlace(process)

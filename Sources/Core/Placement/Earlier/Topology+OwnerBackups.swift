@@ -1,5 +1,5 @@
-// The backups of a table without roles, as 0.3.0 derives them. These rules apply while a member
-// runs that release, and to the log entries that it has written:
+// The backups of a table without roles, as 0.3.0 derives them. These rules apply to old logs, and
+// to the first table of every backup:
 //
 // 1. Each owner has one backup node, if another member may own keys.
 // 2. An arc is either moving or backed up. If it stays after all, it gets a new epoch, because its
