@@ -74,11 +74,7 @@ def test_the_log_says_what_a_stop_has_lost(manager: socket.socket) -> None:
 
 @pytest.mark.parametrize("has_files", [False, True])
 def test_a_node_whose_drain_is_paused_takes_over_from_the_only_voter(tmp_path: Path, has_files: bool) -> None:
-    class Pair(Cluster):
-        def launch(self, number: int, flags: list[str]) -> Node:
-            return Node(*flags, *["--keep-vote", "--save-to", str(tmp_path / f"items{number}")] * has_files)
-
-    with Pair([1, 1]) as cluster:
+    with Cluster([1, 1], *["--keep-vote", "--save-to", f"{tmp_path}/items-{{node}}"] * has_files) as cluster:
         voter, other = cluster.nodes
         voter.verb("rebalance pause")
         voter.verb("drain n1")

@@ -114,15 +114,9 @@ def test_a_pool_is_replaced_one_server_at_a_time():
             assert answer["placement"] == "crc32-mod-3"
 
 
-class AliasedCluster(Cluster):
-    """Nodes 1 and 2 are listed under names that they cannot find out themselves."""
-
-    def launch(self, number, flags):
-        return Node(*flags, *(["--known-as", f"alias{number}:11211,unused"] if number else []))
-
-
 def test_pymemcache_is_followed_under_the_names_in_its_list():
-    with AliasedCluster([1, 1, 1]) as cluster:
+    # Nodes 1 and 2 are listed under names that they cannot find out themselves.
+    with Cluster([1, 1, 1], own_flags=lambda n: ["--known-as", f"alias{n}:11211,unused"] if n else []) as cluster:
         names = [f"localhost:{cluster.nodes[0].port}", "alias1:11211", "alias2:11211"]
         hasher = RendezvousHash(names)
         chosen = {key: names.index(hasher.get_node(key)) for key in KEYS}

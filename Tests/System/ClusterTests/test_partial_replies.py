@@ -18,11 +18,10 @@ FIRST_PIECES = [b"ST", b"NO", bytes([0x81, binary.SET])]
 def test_tcp_clients_get_only_whole_replies_unless_the_setting_says_otherwise(tmp_path, setting, early):
     path = tmp_path / "near.sock"
 
-    class WithSocket(Cluster):
-        def launch(self, number, flags):
-            return super().launch(number, flags + ["-s", str(path)] * number)
-
-    with WithSocket([1, 0], "--voters", "1", *setting) as cluster, ExitStack() as stack:
+    with (
+        Cluster([1, 0], "--voters", "1", *setting, own_flags=lambda n: ["-s", str(path)] * n) as cluster,
+        ExitStack() as stack,
+    ):
         owner, home = cluster.nodes
         # The clients that get nothing write first, so their bytes would be due first.
         addresses = {"tcp": home.address, "unix": str(path)}

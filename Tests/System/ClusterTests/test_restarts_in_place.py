@@ -12,7 +12,7 @@ import pytest
 
 from bench import end_of, start, wait_for_reads
 from blackbox.certificates import tls_options
-from blackbox.cluster import Cluster, Node, run_kiln
+from blackbox.cluster import Cluster, run_kiln
 from blackbox.lasting import LastingCluster
 from blackbox.near import NearNode
 from blackbox.pausing import pause, resume
@@ -267,11 +267,8 @@ def test_a_node_that_is_killed_at_any_step_returns_without_an_old_value(step, tm
 
 
 def test_a_rolling_restart_stops_when_a_closed_writer_makes_the_cluster_forget(authority, identity):
-    class EncryptedCluster(Cluster):
-        def launch(self, _number, flags):
-            return Node(*flags, *tls_options(identity), context=authority.context())
-
-    with EncryptedCluster([1, 1], "--after-outage", "forget") as cluster, ExitStack() as stack:
+    flags = ("--after-outage", "forget", *tls_options(identity))
+    with Cluster([1, 1], *flags, context=authority.context()) as cluster, ExitStack() as stack:
         tls = ("--tls", "--ca-file", str(authority.certificate))
         command = ("restart", "--all", "--server", cluster.nodes[0].name, *tls)
         done = run_kiln(*command, timeout=120)

@@ -14,7 +14,7 @@ import pytest
 from pymemcache.client.rendezvous import RendezvousHash
 
 from blackbox.certificates import tls_options
-from blackbox.cluster import Cluster, Node, run_kiln
+from blackbox.cluster import Cluster, run_kiln
 from blackbox.restarting import InstalledCluster, restart
 from blackbox.servers import kiln_binary
 from blackbox.waiting import wait_until
@@ -131,11 +131,7 @@ def test_a_node_of_another_name_hides_what_its_crashed_predecessor_served():
 
 
 def test_a_restart_reports_the_items_that_its_address_hides(authority, identity):
-    class EncryptedCluster(Cluster):
-        def launch(self, _number, flags):
-            return Node(*flags, *tls_options(identity), context=authority.context())
-
-    with EncryptedCluster([1, 1, 1]) as cluster:
+    with Cluster([1, 1, 1], *tls_options(identity), context=authority.context()) as cluster:
         read_until(cluster, unknown_hash, routing="by-key", state="no-rule")
         node, own = cluster.nodes[VICTIM], {key for key in KEYS if unknown_hash(key) == VICTIM}
         command = ("restart", "--server", node.name, "--tls", "--ca-file", str(authority.certificate))

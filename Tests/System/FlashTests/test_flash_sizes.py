@@ -3,7 +3,7 @@
 import pytest
 
 from blackbox import flash
-from blackbox.cluster import Cluster, Node, run_kiln
+from blackbox.cluster import Cluster, run_kiln
 from blackbox.faults import add, await_balance
 from blackbox.servers import Server
 from blackbox.waiting import wait_until
@@ -57,14 +57,9 @@ def test_a_lower_limit_that_excludes_every_value_gets_a_warning(tmp_path):
         assert "no value goes to flash" in node.log()
 
 
-class LargeValueCluster(Cluster):
-    def launch(self, number, flags):
-        return Node(*flags, "-m", "64", "-I", "4m", "--flash", f"{self.directory}/flash-{number}:256m")
-
-
 def test_large_values_on_flash_are_handed_off():
     keys, size = flash.names("chunk:", 30), 3_000_000
-    with LargeValueCluster([1]) as cluster:
+    with Cluster([1], "-m", "64", "-I", "4m", "--flash", "{directory}/flash-{node}:256m") as cluster:
         first = cluster.nodes[0]
         store_at_the_pace_of_the_device(first, keys, size)
         add(cluster)

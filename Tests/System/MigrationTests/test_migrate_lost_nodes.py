@@ -5,7 +5,7 @@ import signal
 
 import pytest
 
-from blackbox.cluster import Cluster, Node
+from blackbox.cluster import Cluster
 from blackbox.keeping import Keeper
 from blackbox.migration import Item, Migration, write_items
 from blackbox.network import NetworkCluster, reason_to_skip
@@ -17,13 +17,6 @@ from test_crossings import SWITCHES, await_following
 
 KEYS = [b"k%d" % n for n in range(300)]
 DELETED, KEPT = KEYS[:200], KEYS[200:]
-
-
-class KeepingCluster(Cluster):
-    """Nodes whose items outlive their processes."""
-
-    def launch(self, number, flags):
-        return Node(*flags, "--memory-file", str(self.directory / f"memory{number}"), "--after-outage", "keep")
 
 
 def delete(side):
@@ -59,7 +52,8 @@ def test_a_hung_node_brings_back_no_stale_copy(pool, stack):
 
 
 def test_a_memory_file_brings_back_no_stale_copy_even_after_kiln_forget(pool, stack):
-    cluster = stack.enter_context(KeepingCluster([1, 1, 1]))
+    keeping = ("--memory-file", "{directory}/memory-{node}", "--after-outage", "keep")
+    cluster = stack.enter_context(Cluster([1, 1, 1], *keeping))
     old, survivors = PoolClient(pool), owned_by_others(cluster)
     old.write(dict.fromkeys(KEYS, Item(b"old")))
     first = stack.enter_context(Migration(pool, cluster.nodes[0], "--once"))

@@ -38,15 +38,6 @@ SHAPES = {
 }
 
 
-class ShapedCluster(Cluster):
-    def __init__(self, shape: Shape):
-        self.zones = shape.zones
-        super().__init__(shape.weights, *shape.flags)
-
-    def launch(self, number: int, flags: list[str]) -> Node:
-        return Node(*flags, *(("--zone", self.zones[number]) if self.zones else ()))
-
-
 def successes(node: Node, command: str, keys: list[str]) -> int:
     with node.connect() as connection:
         total = 0
@@ -71,7 +62,8 @@ def worst_machine(cluster: Cluster, shape: Shape) -> list[int]:
 
 @pytest.mark.parametrize("shape", SHAPES.values(), ids=list(SHAPES))
 def test_the_stated_cost_is_true(shape: Shape) -> None:
-    with ShapedCluster(shape) as cluster:
+    flags = [("--zone", zone) for zone in shape.zones]
+    with Cluster(shape.weights, *shape.flags, own_flags=lambda n: flags[n] if flags else ()) as cluster:
         keys = ITEMS + SESSIONS
         wait_until(lambda: successes(cluster.nodes[0], "ms %s 1\r\nx\r\n", keys) == len(keys), "all are stored")
         statement = await_finding(cluster.nodes[0], "resilience", shape.statement)
