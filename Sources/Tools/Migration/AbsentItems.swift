@@ -1,4 +1,5 @@
 import Console
+import Platform
 import Primitives
 
 /// The items that nodes took along when the cluster went on without them.
@@ -56,10 +57,8 @@ struct AbsentItems {
 
     /// Returns true if a routing table has previous owners, or cannot be read.
     private static func listsPreviousOwners(hexadecimal text: String) -> Bool {
-        let digits = text.compactMap(\.hexDigitValue)
-        var reader = ProtobufReader(
-            stride(from: 1, to: digits.count, by: 2).map { UInt8(digits[$0 - 1] << 4 | digits[$0]) }
-        )
+        guard let bytes = [UInt8](hexadecimal: text.utf8) else { return true }
+        var reader = ProtobufReader(bytes)
         do throws(ProtobufError) {
             while let field = try reader.nextField() {
                 if field.number == previousOwnersField { return true }
