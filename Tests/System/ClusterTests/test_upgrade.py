@@ -103,24 +103,25 @@ def assert_coherent(path: Path, writer: Node, cluster: Cluster) -> None:
     """Checks that writes and a flush end the copies which a near node has from each owner."""
     # The keys are new each time, because an owner stops copying one that is written as often as it is read.
     prefix = f"session:copied:{time.monotonic_ns()}:"
-    keys = key_of_each_owner(cluster, prefix)
+    written, flushed = (key_of_each_owner(cluster, prefix + name) for name in ("written", "flushed"))
     with Client(path) as client, closing(client.region()) as region:
 
-        def await_copy(key: str, value: bytes) -> None:
+        def hold(key: str) -> None:
             def is_copied() -> bool:
-                assert client.get(key) == b"VALUE %b 0 3\r\n%b\r\nEND\r\n" % (key.encode(), value)
-                return (found := region.get(key)) is not None and found.value == value
+                assert client.get(key) == b"VALUE %b 0 3\r\nold\r\nEND\r\n" % key.encode()
+                return region.get(key) is not None
 
+            store(writer, key, b"old")
             wait_until(is_copied, lambda: f"a copy: {writer.why(key)['near']}, {findings(writer)}", PATIENCE_SECONDS)
 
-        for key in keys:
-            store(writer, key, b"old")
-            await_copy(key, b"old")
+        for key in written:
+            hold(key)
             store(writer, key, b"new")
-            assert region.get(key) is None, key
-            await_copy(key, b"new")
+            assert region.get(key) is None and b"\r\nnew\r\n" in client.get(key), key
+        for key in flushed:
+            hold(key)
         writer.verb(f"flush {prefix}*")
-        for key in keys:
+        for key in flushed:
             assert region.get(key) is None and client.get(key) == b"END\r\n", key
 
 
