@@ -38,6 +38,17 @@ import Testing
         #expect(table.topology.records.count == 1, "nothing was lost")
     }
 
+    /// Stored logs have tables without backup roles, in which a moving arc has no backup.
+    @Test func withoutRolesACancelledHandOffGivesItsArcsANewEpoch() throws {
+        let backedUp = try #require(try Self.joined().backingUp(adding: [[1]], removing: []))
+        let begun = try #require(
+            try backedUp.beginningHandOff(of: [Self.arc], from: Self.a, to: Self.b))
+        let cancelled = try #require(try begun.endingHandOff(begun.epoch))
+            .reviewingBackups(after: begun)
+        #expect(record(Self.within, cancelled).epoch == cancelled.epoch)
+        #expect(record(Self.behind, cancelled).epoch == 1)
+    }
+
     @Test func aHandOffMovesItsArcsAndWhatIsInThem() throws {
         let begun = try Self.begun()
         #expect(begun.epoch == 3 && begun.handOffs.map(\.id) == [3])
