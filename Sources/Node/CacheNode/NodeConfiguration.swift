@@ -206,7 +206,7 @@ public struct NodeConfiguration: Equatable, Sendable {
     var followsDescriptorLimit: Bool { cluster != nil && givenConnectionLimit == nil }
     /// True if every user of this machine may administer.
     ///
-    /// By default that is not so on a node of weight 0, which runs next to applications.
+    /// By default that is not so on a node of weight 0, which may run next to applications.
     var trustsLocalUsers: Bool { localAdministrators.map { $0 == .all } ?? (cluster?.weight != 0) }
     /// True if local programs may read copies directly from shared memory.
     var sharesMemory: Bool { isNear && hotKeys == .on }

@@ -120,7 +120,7 @@ extension ServerAnswer {
         }
         guard shared.regions != nil else {
             return text.append(
-                "SERVER_ERROR kiln: only a node of weight 0 in a cluster shares memory\r\n")
+                "SERVER_ERROR kiln: only a near node with --hot-keys on shares memory\r\n")
         }
         rest = .stream(RegionStream(for: client.state.access.account))
     }

@@ -66,7 +66,7 @@ package struct ArcHeat: Sendable {
         let holders = Rendezvous.holders(
             of: decision.mark.hash, count: decision.copies - 1, in: table.topology, owner: index)
         let members = table.topology.members
-        // List near nodes (weight 0) last, so that they are dropped first if there are too many
+        // List members of weight 0 last, so that they are dropped first if there are too many
         // replicas.
         let ordered =
             holders.filter { members[$0].weight > 0 } + holders.filter { members[$0].weight == 0 }
