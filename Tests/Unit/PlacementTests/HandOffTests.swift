@@ -43,7 +43,7 @@ import Testing
         let backedUp = try #require(try Self.joined().backingUp(adding: [[1]], removing: []))
         let begun = try #require(
             try backedUp.beginningHandOff(of: [Self.arc], from: Self.a, to: Self.b))
-        let cancelled = try #require(try begun.endingHandOff(begun.epoch))
+        let cancelled = try #require(try begun.abortingHandOff(begun.epoch))
             .reviewingBackups(after: begun)
         #expect(record(Self.within, cancelled).epoch == cancelled.epoch)
         #expect(record(Self.behind, cancelled).epoch == 1)
