@@ -209,7 +209,8 @@ struct LimitOptions: ParsableArguments {
 
     @Option(
         help: ArgumentHelp(
-            "Close connections that are idle for this long; 0 means never. (default: 0)",
+            "Close connections that are idle for this long; 0 means never. Without this option, a"
+                + " near node takes the cluster's. (default: 0)",
             valueName: "seconds"))
     var idleTimeout: Int?
 

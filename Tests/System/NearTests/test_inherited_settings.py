@@ -5,10 +5,11 @@ import signal
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 
 import pytest
 
+from blackbox.region import Client
 from blackbox.waiting import wait_until
 from blackbox.wire import ServerClosed
 
@@ -91,12 +92,13 @@ def test_the_longest_list_of_fill_rules_arrives(cluster, near):
         assert sum(pool.map(fills, range(8))) == 1
 
 
-def test_a_near_nodes_own_idle_timeout_wins(cluster, near):
+def test_the_idle_timeout_spares_shared_memory_and_yields_to_a_near_nodes_own(cluster, near):
     patient = cluster.add_near_node("--idle-timeout", "0")
-    with patient.connect() as kept, reloaded(cluster.nodes, "idle-timeout = 2", near), near.connect() as idle:
-        with pytest.raises(ServerClosed):
+    with patient.connect() as kept, Client(near.path) as program, closing(program.region()):
+        with reloaded(cluster.nodes, "idle-timeout = 2", near), near.connect() as idle, pytest.raises(ServerClosed):
             idle.read_line()
         assert kept.statistics("settings")["idle_timeout"] == "0"
+        assert program.get("absent") == b"END\r\n"
 
 
 def test_a_reload_leaves_the_links_for_requests_open(cluster, near):

@@ -129,6 +129,7 @@ extension NodeConfiguration {
     fileprivate var withGivenLimits: Self {
         var node = self
         (node.connectionLimit, node.itemSizeLimitBytes) = (connectionLimit, itemSizeLimitBytes)
+        node.idleTimeoutSeconds = idleTimeoutSeconds ?? 0
         return node
     }
 }

@@ -593,10 +593,9 @@ extension ConnectionState {
         if awaitsAdmission(isHandshaking) && second >= admissionSecond { return .admission }
         if hasStalled(at: second) { return .stall }
         if isTooSlow(at: second) { return .slowCommand }
-        // A client that is waiting for a reply is not idle.
-        guard idleSeconds > 0, !isPeer, !isStreaming, !isBlocked, !hasOutstanding else {
-            return nil
-        }
+        // A client that is waiting for a reply, or reads shared memory, is not idle.
+        guard idleSeconds > 0, !isPeer, !isStreaming, !isBlocked, !hasOutstanding, !access.hasRegion
+        else { return nil }
         return second &- lastActiveSecond >= idleSeconds ? .idle : nil
     }
 
