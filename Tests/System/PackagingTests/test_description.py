@@ -77,6 +77,7 @@ def test_applying_twice_changes_nothing(cluster: Path) -> None:
         ("near nodes: near-memory = 16", ["app"], "restarts its near node"),
         ("near-memory = 16", ["app"], "restarts its near node"),
         ("partial-replies = off", [*NODES, "app"], "restarts its near node"),
+        ("interruption-wait = 600", NODES, "restarts them in place"),
         ("wildcard-delete = true", NODES, "reloads them"),
         ("fill-wait = page:=500", NODES, "reloads them"),
         ("certificate-name = cache.example", NODES, "reloads them"),
@@ -221,7 +222,10 @@ def test_deleted_files_and_folders_are_written_again(cluster: Path) -> None:
         ("app: hot-keys-policy = a=never", "only cache nodes use hot-keys-policy"),
         ("app: backup = a*", "only cache nodes use backup"),
         ("cache2: failover = patient", "a setting of the whole cluster"),
-        ("interruption-wait = 2000", "sets interruption-wait for the near nodes"),
+        ("protocol = binary", "near nodes need the text protocol"),
+        ("unix-mask = 777", "no cache node has unix-socket"),
+        ("cache2: flash-min-size = 1024", "no cache node has flash"),
+        ("extended = track_sizes,hashpower=20", "Kiln ignores -o hashpower"),
         ("slab-growth-factor = 1.5", "Kiln ignores slab-growth-factor"),
     ],
 )
@@ -236,7 +240,7 @@ def test_a_mistake_is_named_with_its_line(cluster: Path, line: str, message: str
     [
         (["account = cache1"], "twice"),
         (["app: max-item-size = 40m"], "app: "),
-        (["extended = hashpower=20"], "ignores -o hashpower"),
+        (["fill-wait = a=5", "near nodes: fill-wait ="], "take fill-wait from the cache nodes"),
         (["wildcard-delete = true", "app: wildcard-delete = no"], "take wildcard-delete from the cache nodes"),
         (["near nodes: near-memory = 16", "near-memory = 32"], "sets near-memory for the near nodes"),
     ],
@@ -344,6 +348,14 @@ def test_a_conversion_keeps_every_setting_and_account(old: Path) -> None:
 
     (old / "admin/shop.password").write_text("secret\n")
     assert installed(apply(old)) == ["shop"]
+
+
+def test_a_conversion_writes_a_description_that_is_accepted(old: Path) -> None:
+    for node in "ab":
+        append(old / node / "kiln.conf", "partial-replies = on", "near-memory = 128", "daemon = true")
+    before = settings(old / "app/near.conf")
+    init(old.parent, "--add c")
+    assert "partial-replies = on" in settings(old / "c/kiln.conf") and settings(old / "app/near.conf") == before
 
 
 def test_a_conversion_needs_no_admin_password_but_refuses_a_wrong_one(old: Path) -> None:

@@ -126,17 +126,11 @@ extension ClusterPlan {
             let usual = group.first { settings[.folder($0.0)] == nil }?.0
             for (folder, all) in group where folder == usual || settings[.folder(folder)] != nil {
                 let read = ServeSettings(arguments: all.arguments, environment: [:])
-                do { try Self.check(ConfigCommand.Check.node(of: read)) } catch {
+                do { try ConfigCommand.Check.node(of: read).validate() } catch {
                     let reason = ServeCommand.message(for: error)
                     throw .badFile(path: path, reason: "\(folder): \(reason)")
                 }
             }
         }
-    }
-
-    private static func check(_ node: NodeConfiguration) throws {
-        try node.validate()
-        guard let option = node.ignoredOptions.first else { return }
-        throw ValidationError("Kiln ignores \(option), so it would have no effect: delete it")
     }
 }

@@ -118,7 +118,10 @@ struct Conversion {
     }
 
     private func edits(in settings: [Setting], of node: PlannedNode) -> [Setting] {
-        settings.changes(from: plan.settings(of: node, founders)).filter { !isListOfNodes($0) }
+        // A setting that had no effect on the node is dropped, because the description refuses it.
+        settings.changes(from: plan.settings(of: node, founders)).filter {
+            !isListOfNodes($0) && ![.nearNodes, .ignored].contains(SettingUse($0.name))
+        }
     }
 
     /// Returns true for a list of nodes, which is as it was when its folder was written.

@@ -61,46 +61,80 @@ enum SettingUse {
 }
 
 extension ClusterPlan {
-    /// Refuses the first setting that would have no effect; `path` is that of the description.
+    /// The options that apply only together with another one.
+    private static let requirements = ["unix-mask": "unix-socket", "flash-min-size": "flash"]
+
+    /// Refuses the first line that would not do what it says; `path` is that of the description.
     func checkEffects(path: String) throws(InitError) {
         for scope in scopes {
-            // An empty value only removes a setting.
-            for setting in settings[scope, default: []] where !setting.value.isEmpty {
-                guard let reason = whyUseless(setting, in: scope) else { continue }
+            let isForCacheNodes =
+                scope == .nodes || nodes.contains { scope == .folder($0.name.text) }
+            for setting in settings[scope, default: []] {
+                let place = "\(path):\(setting.line)"
+                if isForCacheNodes, setting.name == "protocol", setting.value == "binary",
+                    !nearNodes.isEmpty
+                {
+                    let advice = "write `near nodes: protocol = binary`"
+                    throw .badFile(
+                        path: place, reason: "near nodes need the text protocol: \(advice)")
+                }
+                let reason =
+                    whyIgnored(setting)
+                    ?? (isForCacheNodes
+                        ? whyUseless(setting, forCacheNodesIn: scope)
+                        : whyUseless(forNearNodes: setting))
+                guard let reason else { continue }
                 throw .badFile(
-                    path: "\(path):\(setting.line)",
-                    reason: "this line would have no effect, because \(reason)")
+                    path: place, reason: "this line would have no effect, because \(reason)")
             }
         }
     }
 
-    private func whyUseless(_ setting: Setting, in scope: Scope) -> String? {
-        let (name, use) = (setting.name, SettingUse(setting.name))
-        let isForOneNode = nodes.contains { scope == .folder($0.name.text) }
-        let isForNearNodes = scope != .nodes && !isForOneNode
-        switch use {
-        case .ignored: return "Kiln ignores \(name): delete it"
-        case .cacheNodes where isForNearNodes:
-            return "only cache nodes use \(name): delete the words before the colon"
-        case .cacheNodes where isForOneNode && name != "bootstrap-expect":
-            guard Self.foundingOptions.contains(name) else { return nil }
-            return "\(name) is a setting of the whole cluster: delete the node's name"
-        case .nearNodes where nearNodes.isEmpty:
-            return "only near nodes use \(name), and this cluster has none"
-        case .nearNodes where isForOneNode:
-            return "only near nodes use \(name): delete the node's name"
-        case .nearNodes where scope == .nodes, .clients where scope == .nodes:
-            let other = settings[.nearNodes]?.first { $0.name == name && $0.value != setting.value }
+    private func whyIgnored(_ setting: Setting) -> String? {
+        guard !setting.value.isEmpty else { return nil }
+        if SettingUse(setting.name) == .ignored { return "Kiln ignores \(setting.name): delete it" }
+        guard setting.name == "extended" else { return nil }
+        // An invalid value is reported when the settings are checked.
+        let lists = setting.value.split(whereSeparator: \.isWhitespace)
+        let ignored = lists.flatMap { (try? ExtendedOptions(reading: String($0)))?.ignored ?? [] }
+        return ignored.first.map { "Kiln ignores -o \($0): delete it" }
+    }
+
+    private func whyUseless(_ setting: Setting, forCacheNodesIn scope: Scope) -> String? {
+        // An empty value only removes a setting.
+        guard !setting.value.isEmpty else { return nil }
+        let name = setting.name
+        if SettingUse(name) == .nearNodes {
+            if nearNodes.isEmpty { return "only near nodes use \(name), and this cluster has none" }
+            if scope != .nodes { return "only near nodes use \(name): delete the node's name" }
+            let other = settings[.nearNodes]?.first { $0.name == name }
             return other.map { "line \($0.line) sets \(name) for the near nodes: change that one" }
-        case .inherited where isForNearNodes && isFlag(name, setTo: false, in: [setting]):
-            guard isFlag(name, setTo: true, in: settings[.nodes, default: []]) else { return nil }
+        }
+        if scope != .nodes, name != "bootstrap-expect", Self.foundingOptions.contains(name) {
+            return "\(name) is a setting of the whole cluster: delete the node's name"
+        }
+        guard let required = Self.requirements[name] else { return nil }
+        let all = nodes.flatMap { settings(of: $0, Founders()) }
+        // `extended` can name a flash file too.
+        let isMet = all.contains { $0.name == required || $0.name == "extended" }
+        return isMet ? nil : "no cache node has \(required)"
+    }
+
+    private func whyUseless(forNearNodes setting: Setting) -> String? {
+        let name = setting.name
+        switch SettingUse(name) {
+        case .cacheNodes where !setting.value.isEmpty:
+            return "only cache nodes use \(name): delete the words before the colon"
+        case .inherited where !isOn([setting], name) && isOn(settings[.nodes, default: []], name):
             return "near nodes take \(name) from the cache nodes, which have it"
         default: return nil
         }
     }
 
-    private func isFlag(_ name: String, setTo value: Bool, in settings: [Setting]) -> Bool {
-        ServeOption.all.contains { $0.name == name && $0.kind == .flag }
-            && ServeSettings.boolean(settings.values(of: name)) == value
+    /// Returns true if the settings give an option a value, which for a flag must be true.
+    private func isOn(_ settings: [Setting], _ name: String) -> Bool {
+        let values = settings.values(of: name).filter { !$0.isEmpty }
+        let isFlag = ServeOption.all.contains { $0.name == name && $0.kind == .flag }
+        return !values.isEmpty && !(isFlag && ServeSettings.boolean(values) == false)
     }
 }
