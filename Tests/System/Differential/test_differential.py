@@ -10,6 +10,7 @@ from dataclasses import replace
 import pytest
 
 from accepted_differences import ACCEPTED, AcceptedDifference
+from blackbox.routes import Cache
 from blackbox.servers import Server, kind_under_test
 from compare import Comparison, first_mismatch
 from generator import random_program
@@ -38,7 +39,7 @@ def test_same_program_cut_into_single_bytes(comparison: Comparison, seed: int) -
 
 
 @pytest.mark.parametrize("entry", ACCEPTED, ids=lambda entry: entry.name)
-def test_accepted_difference_is_real(comparison: Comparison, entry: AcceptedDifference) -> None:
+def test_accepted_difference_is_real(comparison: Comparison, cache: Cache, entry: AcceptedDifference) -> None:
     """Each entry of the list is a difference that exists, and explains it."""
     if kind_under_test() == "memcached":
         pytest.skip("the list says how Kiln differs; the server under test is memcached")
@@ -48,6 +49,9 @@ def test_accepted_difference_is_real(comparison: Comparison, entry: AcceptedDiff
     program = Program((Burst((step,)),), seed=0)
     reference, tested = comparison.reference.run(program), comparison.tested.run(program)
     assert reference.raw != tested.raw, f"stale entry: both answer {tested.raw}"
+    if cache.is_near and entry.example.startswith((b"lru_crawler metadump", b"lru_crawler mgdump")):
+        assert tested.raw == [b"CLIENT_ERROR a near node owns no keys: ask each cache node\r\n"]
+        return
     assert entry.matches(step.request, reference.replies[0], tested.replies[0]), (
         f"reference {reference.raw}, Kiln {tested.raw}"
     )

@@ -353,9 +353,10 @@ def test_a_conversion_keeps_every_setting_and_account(old: Path) -> None:
 def test_a_conversion_writes_a_description_that_is_accepted(old: Path) -> None:
     for node in "ab":
         append(old / node / "kiln.conf", "partial-replies = on", "near-memory = 128", "daemon = true")
-    before = settings(old / "app/near.conf")
+    before = set(settings(old / "app/near.conf"))
     init(old.parent, "--add c")
-    assert "partial-replies = on" in settings(old / "c/kiln.conf") and settings(old / "app/near.conf") == before
+    assert "partial-replies = on" in settings(old / "c/kiln.conf")
+    assert before ^ set(settings(old / "app/near.conf")) == {"servers = a,b", "servers = a,b,c"}
 
 
 def test_a_conversion_needs_no_admin_password_but_refuses_a_wrong_one(old: Path) -> None:

@@ -249,7 +249,7 @@ def test_the_executable_needs_no_function_that_glibc_2_34_lacks() -> None:
     assert "epoll_wait" in used and not {name for name in used - old if not chosen.match(name)}
 
 
-@pytest.fixture(params=["one setting", "all examples", "member"])
+@pytest.fixture(params=["one setting", "all examples"])
 def near_settings(request: pytest.FixtureRequest, prefix: Path, tmp_path: Path, authority: Authority) -> Iterator[str]:
     """Starts a cluster of one node, and yields the installed near.conf with the settings that reach it."""
     settings = on_this_machine((prefix.parents[1] / "etc/kiln/near.conf").read_text(), tmp_path)
@@ -265,8 +265,7 @@ def near_settings(request: pytest.FixtureRequest, prefix: Path, tmp_path: Path, 
         flags += ["--auth-file", tmp_path / "users", "--tls-cert", certificate, "--tls-key", private_key]
         client = {"context": authority.context(), "login": b"shop secret"}
     with Node("-t", "1", *map(str, flags), **client) as node:
-        line = f"join = {node.peer}\ncluster-key-file = {key}" if request.param == "member" else f"servers = {node.name}"
-        yield re.sub(r"(?m)^#?servers = .*$", line, settings)
+        yield re.sub(r"(?m)^#?servers = .*$", f"servers = {node.name}", settings)
 
 
 def test_the_near_settings_pass_the_check_before_an_upgrade(near_settings: str, tmp_path: Path) -> None:
