@@ -8,6 +8,7 @@ import sys
 import tempfile
 import time
 from pathlib import Path
+from statistics import median
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
 sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "Tests/Support"))
@@ -90,7 +91,10 @@ def main() -> None:
         return {
             **{f"full standalone node, -t {count}": full_node(executable, count) for count in options.threads},
             **{f"full member, -t {count}": full_member(executable, count) for count in options.threads},
-            SMALL_ITEMS: small_items(Server("kiln", *roomy, program=[executable]), options.items),
+            # A young node drops its unused code once a second, so one reading can be 2 MiB off.
+            SMALL_ITEMS: median(
+                small_items(Server("kiln", *roomy, program=[executable]), options.items) for _ in range(5)
+            ),
             f"near node with {NEAR_ITEMS:,} copies": near_node(executable),
         }
 
