@@ -162,8 +162,6 @@ def main() -> None:
         sys.exit(f"scripts/apps cannot run here: {reason}")
     if not (jobs := plan(options)):
         sys.exit("scripts/apps has nothing to run: memcached needs --ways list, and near-kill needs --ways near")
-    if options.logs:
-        options.logs.mkdir(parents=True, exist_ok=True)
     rounds = play_all(jobs, options.jobs)
     control = [played for played in rounds if played.servers == "memcached"]
     reports = [

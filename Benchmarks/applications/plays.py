@@ -56,6 +56,7 @@ class Job:
     holds_near_socket: bool
     near_flags: list[str]
     logs: Path | None
+    failover: str = "fast"
 
 
 @dataclass
@@ -245,7 +246,8 @@ def play_round(stage: Stage, applications: list[Application], number: int) -> Ro
     stage.outage_counts.update(outage.victim for outage in outages)
     count = max((stage.outage_counts[outage.victim] for outage in outages), default=0)
     played = Round(job.servers, job.play, number, outages, recovered, pages, *fleet.take_counts())
-    return with_censuses(replace(played, way=job.way, backups=job.backups, outage_count=count), applications, owners)
+    played = replace(played, way=job.way, backups=job.backups, failover=job.failover, outage_count=count)
+    return with_censuses(played, applications, owners)
 
 
 def write_log(folder: Path, stage: Stage, played: Round) -> None:
@@ -266,7 +268,9 @@ def write_log(folder: Path, stage: Stage, played: Round) -> None:
     lines += [f"\nserver {number}:\n{server.log()[-20_000:]}" for number, server in enumerate(stage.fleet.servers)]
     if log := stage.way.log():
         lines.append(f"\n{stage.way.title}:\n{log[-20_000:]}")
-    (folder / f"{played.servers}-{played.way}-{played.play}-{played.number}.txt").write_text("\n".join(lines))
+    name = f"{played.servers}-{played.way}-{played.failover}-{played.play}-{played.number}.txt"
+    folder.mkdir(parents=True, exist_ok=True)
+    (folder / name).write_text("\n".join(lines))
 
 
 def run(job: Job) -> list[Round]:
@@ -276,6 +280,8 @@ def run(job: Job) -> list[Round]:
         directory = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="kiln-apps-")))
         way = Near(job.holds_near_socket, *job.near_flags) if job.way == Near.name else WAYS[job.way]()
         flags = [flag.replace("{directory}", str(directory)) for flag in job.kiln_flags]
+        if job.failover != "fast":
+            flags += ["--failover", job.failover]
         fleet = KilnFleet(way.init_options, flags) if job.servers == "kiln" else MemcachedFleet()
         stack.callback(fleet.close)
         stack.enter_context(fleet.network.inside())

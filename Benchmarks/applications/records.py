@@ -107,6 +107,8 @@ class Round:
     outage_count: int = 1
     #: The value of `--backups`.
     backups: str = "none"
+    #: The cluster's setting `failover`.
+    failover: str = "fast"
 
     def pages_of(self, application: str) -> list[Page]:
         return [page for page in self.pages if page.application == application]

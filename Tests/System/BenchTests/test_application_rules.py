@@ -12,6 +12,7 @@ sys.path.append(str(Path(__file__).resolve().parents[3] / "Benchmarks"))
 from applications.__main__ import parse_options, plan
 from applications.catalogue import Catalogue, count_stale
 from applications.comparisons import compare
+from applications.failovers import jobs_of, lines_of
 from applications.records import ClientError, Outage, Page, Round
 from applications.reports import report_on
 from applications.tables import comparison_table, summarise, table
@@ -231,6 +232,24 @@ def test_each_play_runs_only_where_it_applies(monkeypatch):
     setups = [("list", "kiln"), ("list", "memcached"), ("haproxy", "kiln"), ("near", "kiln")]
     expected = {(play, *setup): [[0, 1, 2], [3, 4, 5]] for play in ("cut", "pause-again") for setup in setups}
     assert rounds == expected | {("near-kill", "near", "kiln"): [[0]]}
+
+
+def test_only_repeated_pauses_share_servers_with_the_fast_failover(monkeypatch):
+    monkeypatch.setattr("signal.signal", lambda *_: None)
+
+    def rounds(failover):
+        return [(job.failover, job.play, list(job.rounds)) for job in jobs_of(failover, [])]
+
+    plays = ("kill", "pause", "cut")
+    single = [("fast", play, [number]) for play in plays for number in (0, 1)]
+    assert rounds("fast") == [*single, ("fast", "pause-again", [0, 1, 2])]
+    assert rounds("patient") == [("patient", play, [0, 1]) for play in plays]
+
+
+def test_the_failover_table_names_the_harmed_applications():
+    banned = Page("oslo", 0, stale_values=3, errors=[ClientError(None, "delete", "timeout", 0, gave_up=True)])
+    rows = summarise([round_of("cut", banned, Page("django", 0))], ["django", "oslo"])
+    assert lines_of("cut", rows) == [["cut", 2, 1, 3, 0, 0, 0, 0], ["- python-memcached", 1, 1, 3, 0, 0, 0, 0]]
 
 
 def test_haproxy_gets_the_manuals_settings():

@@ -15,8 +15,11 @@ import figures  # noqa: E402
 from common.plot import bar_chart  # noqa: E402
 
 MAX_PAGES = 16
-#: The tools that record pages and their input, and the check that `make one-hop` and `make release-check` run.
-NOT_BENCHMARKS = {"figures.py", "record.py", "replay/record_pages.py", "one_hop/__main__.py"}
+#: The tools that record pages and their input, and the checks `make one-hop` and `scripts/apps failover`.
+NOT_BENCHMARKS = {
+    *("figures.py", "record.py", "replay/record_pages.py"),
+    *("one_hop/__main__.py", "applications/failovers.py"),
+}
 #: How the command begins for each benchmark that needs a Python environment of its own.
 LAUNCHERS = {
     "Peers/near.py": "scripts/bench-near",
