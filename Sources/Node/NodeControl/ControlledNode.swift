@@ -98,6 +98,8 @@ package enum LoopOrder: Sendable {
     case evictAll
     /// Drop all copies and tell their owners, because this near node is stopping.
     case returnLeases
+    /// Answer clients without waiting for a first table, because this near node has no network.
+    case startOffline
 }
 
 /// A peer connection that the control thread passes to an event loop.

@@ -2,7 +2,11 @@
 
 import shutil
 import socket
+import subprocess
+import time
 from contextlib import ExitStack
+
+import pytest
 
 from blackbox.certificates import Authority
 from blackbox.cluster import Cluster, run_kiln
@@ -50,6 +54,24 @@ def test_it_starts_in_an_outage_and_after_its_listed_node_is_retired(recommended
 
         near.kill()
         cluster.start_near_node(machine).await_serving()
+
+
+@pytest.mark.parametrize("lacks", ["route", "name"])
+def test_it_answers_at_once_without_a_network(recommended, lacks):
+    with recommended(1) as cluster:
+        machine = cluster.add_near_machine("web1")
+        link = ["ip", "-n", cluster.network.names[machine.number], "link", "set", "eth0"]
+        subprocess.run([*link, "down"], check=True)
+        near = cluster.start_near_node(machine, *(["--servers", "cache1.invalid"] if lacks == "name" else []))
+        wait_until(lambda: "listening on" in near.log(), near.log, PATIENCE_SECONDS)
+        began = time.monotonic()
+        with near.connect(timeout=PATIENCE_SECONDS) as connection:
+            assert connection.get(b"key") is None
+            # A read that waited for the first table would take at least a second.
+            assert time.monotonic() - began < 1
+            if lacks == "route":
+                subprocess.run([*link, "up"], check=True)
+                wait_until(lambda: connection.set(b"key", b"1") == b"STORED", near.log, PATIENCE_SECONDS)
 
 
 def test_it_answers_while_its_server_is_silent(tmp_path):

@@ -70,6 +70,9 @@ extension ClusterRouter {
         }
     }
 
+    /// Ends the wait of commands for the first table, because none can come soon.
+    public mutating func stopAwaitingFirstTable() { forwarder.faults.endStart() }
+
     /// Pauses a client briefly and returns true if this node has just started and has no table.
     ///
     /// The table says whether the key is backed up, and whether a write may get a soft answer.

@@ -65,6 +65,9 @@ struct FaultState {
         return now < began + .seconds(1)
     }
 
+    /// Makes ``isStarting(at:)`` return false from now on.
+    mutating func endStart() { firstCommand = .distantPast }
+
     /// Records whether this node has a serve lease.
     mutating func noteLease(isHeld: Bool) {
         hasLostLease = hasLease && !isHeld || hasLostLease && !isChecked

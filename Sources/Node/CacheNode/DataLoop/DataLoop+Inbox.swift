@@ -99,6 +99,9 @@ extension DataLoop {
         case .returnLeases:
             router.returnLeases()
             traffic.guestReports.announceStop(shared, at: now.instant, &router)
+        case .startOffline:
+            router.stopAwaitingFirstTable()
+            if number == 0 { acceptor.beginServing() }
         case .evictAll:
             // Unlike `flush_all`, this lets an heir of the memory accept older items from others.
             for shard in 0..<shards.count { shards.withShard(shard) { $0.flush([]) } }

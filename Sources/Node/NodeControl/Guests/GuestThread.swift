@@ -34,6 +34,8 @@ final class GuestThread {
     /// During a stop, the event loops that have yet to pass on their owed deletes.
     private var loopsLeft: Int?
     private var hadLease = false
+    /// True once clients no longer wait for the first table.
+    private var startsOffline = false
 
     private var membership: GuestMembership { search.membership }
 
@@ -114,6 +116,11 @@ final class GuestThread {
         }
         let isReady = hasLease && !tables.isBusy && access.unreachable().isEmpty
         guard cluster.isAnnounced.load(ordering: .acquiring) else { return }
+        if joinedAt == nil, !startsOffline, search.isOffline {
+            startsOffline = true
+            // Loop 0 is the last, because it then accepts clients for all.
+            for loop in (0..<node.loopCount).reversed() { node.send(.startOffline, loop: loop) }
+        }
         if !report.isOver, let joinedAt, isReady || now >= joinedAt + Self.startTimeout {
             report.isOver = true
             node.beginServing()

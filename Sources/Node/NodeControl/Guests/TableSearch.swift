@@ -71,6 +71,9 @@ final class TableSearch {
         return (reasons + (foreign.isEmpty ? [] : [remedy])).joined(separator: "; ")
     }
 
+    /// True if no address can be tried, as on a machine whose network or DNS has yet to start.
+    var isOffline: Bool { (probes + remembered).allSatisfy(\.isUnroutable) }
+
     /// Returns what is wrong with `--servers`, given the members of the newest table.
     func fault(among members: [Member], at now: Instant) -> ServerListFault? {
         let (foreign, retired) = (foreignServers(at: now), listed.review(members, at: now))

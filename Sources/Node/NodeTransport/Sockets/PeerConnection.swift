@@ -131,6 +131,11 @@ open class PeerConnection {
         now >= due || guest?.hasNewCredentials == true
     }
 
+    /// True if an attempt cannot even leave this machine, for lack of an address or a route.
+    package final var isUnroutable: Bool {
+        caller.resolver.isUnroutable(place.host, port: place.port)
+    }
+
     /// Starts a nonblocking connection attempt.
     package final func open(at now: Instant) throws(PeerFailure) {
         guest?.beginAttempt()

@@ -100,6 +100,12 @@ package final class Resolver: Sendable {
         return state.withLock { $0.found["\(host) \(port)"]?.addresses }
     }
 
+    /// Returns true if a name's last lookup has found no address that this machine has a route to.
+    func isUnroutable(_ host: String, port: Int) -> Bool {
+        if let numeric = SocketAddress(numeric: host, port: port) { return numeric.isUnroutable }
+        return lastAnswer(for: host, port: port)?.allSatisfy(\.isUnroutable) ?? false
+    }
+
     private static var seconds: Int64 {
         var time = timespec()
         clock_gettime(CLOCK_BOOTTIME, &time)
@@ -149,4 +155,14 @@ package final class Resolver: Sendable {
 extension SocketAddress {
     /// The numeric `HOST:PORT`.
     package var text: String { NodeAddress(host: host, port: port).text }
+
+    /// True if this machine has no route to the address, or no address of its own to send from.
+    fileprivate var isUnroutable: Bool {
+        // Connecting a datagram socket looks up the route, and sends nothing.
+        let descriptor = socket(family, Int32(SOCK_DGRAM.rawValue | SOCK_CLOEXEC.rawValue), 0)
+        guard descriptor >= 0 else { return false }
+        defer { close(descriptor) }
+        let failure = withPointer { connect(descriptor, $0, $1) == 0 ? 0 : errno }
+        return failure == ENETUNREACH || failure == EADDRNOTAVAIL
+    }
 }
