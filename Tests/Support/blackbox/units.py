@@ -19,10 +19,10 @@ def _settings(unit: str, name: str) -> list[str]:
     return re.findall(rf"(?m)^{name}=(\S+)$", (REPOSITORY / f"packaging/{unit}.service").read_text())
 
 
-def restart_seconds(unit: str) -> int:
+def restart_seconds(unit: str) -> float:
     """Returns the time between a crash and the next start."""
     (seconds,) = _settings(unit, "RestartSec")
-    return int(seconds)
+    return float(seconds)
 
 
 class Unit:

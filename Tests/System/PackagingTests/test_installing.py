@@ -311,7 +311,7 @@ def test_the_near_unit_serves_on_the_socket_units_socket(prefix: Path, near_sett
 
 def test_the_near_unit_waits_only_after_a_second_failure_in_ten_seconds(tmp_path: Path) -> None:
     unit = (REPOSITORY / "packaging/kiln-near.service").read_text().replace("\\\n", " ")
-    assert "RestartSec=0" in unit.splitlines()
+    assert "RestartSec=0.02" in unit.splitlines()
     command = shlex.split(re.search(r"(?m)^ExecStopPost=-(.*)$", unit)[1].replace("$$", "$"))
     stamp, sleep = tmp_path / "near.failed", tmp_path / "sleep"
     sleep.write_text('#!/bin/sh\necho "$1"\n')

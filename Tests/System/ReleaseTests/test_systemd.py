@@ -72,7 +72,7 @@ restarts() { systemctl show --value -p NRestarts kiln-near; }
 # The previous release's node opens its own socket. The upgrade moves it to systemd's.
 dpkg -i /root/new.deb
 rm $units/kiln-near.socket
-sed -i '/^Requires=/d; s/ kiln-near.socket//' $units/kiln-near.service
+sed -i '/=kiln-near.socket/d' $units/kiln-near.service
 systemctl daemon-reload
 echo 'data-dir = /var/lib/kiln/node' >>/etc/kiln/kiln.conf
 echo 'servers = 127.0.0.1' >>/etc/kiln/near.conf
