@@ -277,7 +277,7 @@ let package = Package(
             "NodeControlTests",
             [
                 "NodeControl", "NodeTransport", "Coherence", "ControlPlane", "Placement", "Raft",
-                "Primitives",
+                "Primitives", "Routing", logging,
             ]),
         tests(
             "NodeViewsTests",

@@ -19,9 +19,9 @@ struct WriteTimes {
     /// The shortest time between two marks.
     private static let spacing = Interval.milliseconds(10)
     /// The time that the marks cover; an earlier time counts as that of the oldest mark.
-    private static let span = Interval.seconds(600)
+    private static let span = Interval.seconds(86_400)
     /// The number of marks at which they are thinned out.
-    static let limit = 128
+    static let limit = 384
 
     /// The time from which a write needs a new mark.
     private(set) var nextMark = Instant.distantPast
@@ -31,12 +31,11 @@ struct WriteTimes {
     /// Records the latest version before a write.
     mutating func mark(_ latest: Version, at now: Instant) {
         if marks.count == Self.limit { thinOut(at: now) }
-        marks.reserveCapacity(Self.limit)
         marks.append((now, latest))
         nextMark = now + Self.spacing
     }
 
-    /// Keeps one mark in each period of up to a quarter of its age, which are fewer than 100.
+    /// Keeps one mark in each period of up to a sixteenth of its age, which are fewer than 350.
     private mutating func thinOut(at now: Instant) {
         var lastKept: Int64?
         let start = now - Self.span
@@ -44,7 +43,7 @@ struct WriteTimes {
             let time = mark.time.nanoseconds
             // Periods are powers of two, so that a short one lies within the longer ones that
             // follow.
-            let shift = 61 - (now - mark.time).nanoseconds.leadingZeroBitCount
+            let shift = 59 - (now - mark.time).nanoseconds.leadingZeroBitCount
             if mark.time < start { return true }
             if let lastKept, lastKept >> shift == time >> shift { return true }
             lastKept = time

@@ -168,7 +168,7 @@ public struct MetaArguments: Equatable, Sendable {
     /// `W`, with `Y`: a client waits for the delete, so that nothing of an older item may remain.
     public var isAwaited: Bool { has("W") }
 
-    /// `Z`, with another node's owed delete: an item that expires no later than this is spared.
+    /// `Z`, with an owed delete of protocol 23: an item that expires no later than this is spared.
     public var sparedExptime: Int64? { has("Z") ? recacheTime : nil }
 
     /// True if the flag `q` was given, which suppresses routine replies such as a read's miss or a

@@ -85,7 +85,7 @@ extension ClusterRouter {
         of connection: ConnectionNumber, behind reply: inout ReplyBuffer
     ) -> Bool {
         guard !responder.replies.isPeer(connection), let key = forwarder.parser.key(of: text),
-            !outages.owes(KeyHash(of: key.span.bytes))
+            !key.withUnsafeBytes({ outages.owes($0, KeyHash(of: $0.bytes)) })
         else { return false }
         let losing = start.map { Array(reply.bytes.unsafeBytes[$0...]) }
         if let start { reply.bytes.truncate(to: start) }

@@ -17,7 +17,7 @@ extension ClusterRouter {
         _ bytes: UnsafeRawBufferPointer, over link: Int, at heardAt: Instant
     ) throws(PeerFrameError) -> Int {
         guard let node = forwarder.links[link]?.pointee.member.id else { throw .unasked }
-        forwarder.links[link]?.pointee.state.open?.pointee.watch.hear()
+        forwarder.links[link]?.pointee.hear()
         var used = 0
         while let base = bytes.baseAddress, bytes.count - used >= PeerFrame.headerBytes {
             guard let frame = PeerFrame(at: base + used) else { throw .noFrame }
@@ -317,7 +317,7 @@ extension ClusterRouter {
 
     /// Removes the idle links from ``activeLinks``; call this once their output is sent.
     public mutating func deactivateIdleLinks() {
-        forwarder.links.deactivateIdle(forwarder.faults, at: forwarder.now)
+        forwarder.links.deactivateIdle(at: forwarder.now)
     }
 
     /// Checks an active link's timeouts; `isReceiving` is true if a reply is arriving.

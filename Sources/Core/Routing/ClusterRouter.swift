@@ -5,10 +5,10 @@
 //     commands ─────────▶ `place`, then `execute` here, or `route` and `dispatch`
 //     iteration ends ───▶ invalidations, fills, retries, hand-offs; then active links' timeouts
 //
-//     Forwarder         the links to other nodes: forwarded requests, retries and timeouts
+//     Forwarder         the links to other nodes: forwarded requests, `Recovery` and owed deletes
 //     Responder         reply queues, effects, and everything that waits (`WaitReason`)
 //     FlushBarrier      the flushes that later commands must not overtake
-//     LoopOutages       soft answers and owed deletes, while a key has no owner
+//     LoopOutages       the keys that are withheld after an outage
 //     GatheredLine      a multi-key retrieval whose keys have several owners
 //     CopyKeeper        copies of other nodes' keys; on a near node, through its `NearKeeper`
 //     LoopCopies        the loop's own copies of its hottest keys, which it reads without a lock
@@ -101,7 +101,8 @@ public struct ClusterRouter: ~Copyable {
         leases = host.leaseCells
         self.isClustered = isClustered
         isActive = isClustered
-        forwarder = Forwarder(of: id, bootID: bootID, parser: parser)
+        Timing.assertRelations()
+        forwarder = Forwarder(host, id: id, bootID: bootID, parser: parser)
         if host.isGuest {
             forwarder.asGuest = GuestState()
             forwarder.links.hasLeaseLinks = host.loop == 0
@@ -147,7 +148,7 @@ public struct ClusterRouter: ~Copyable {
     /// Removes a reply queue, ends its fill leases, and returns the change in buffered bytes.
     mutating func disconnect(_ connection: ConnectionNumber) -> Int {
         fills.disconnect(connection, &forwarder, &responder)
-        outages.disconnect(connection, &forwarder, &responder)
+        forwarder.recover(closed: connection, &responder)
         if responder.replies.isPeer(connection) { guests.links[connection] = nil }
         return responder.disconnect(connection)
     }
@@ -163,7 +164,7 @@ public struct ClusterRouter: ~Copyable {
         guard let gate, case let lease = host.lease else { return }
         gate.pointee.begin(lease, at: now.instant)
         if now.instant < lease.end { backups.awaited.leaseEnd = lease.end }
-        forwarder.faults.noteLease(isHeld: now.instant < lease.end)
+        forwarder.faults.noteLease(isHeld: now.instant < lease.end, isReopening: lease.isReopening)
         outages.returnWait.noteLease(isHeld: now.instant < lease.end, at: now.instant)
         outages.begin(isReopening: lease.isReopening)
     }
@@ -198,12 +199,12 @@ public struct ClusterRouter: ~Copyable {
         if fills.isBusy { fills.finishTurn(at: now, hasRoom: hasRoom, &forwarder, &responder) }
         if !values.isEmpty { finishFlashTurn(hasRoom: hasRoom) }
         if restart.isBusy { restart.step(host, forwarder, guests, &responder) }
-        guard gate != nil else { return }
+        if !responder.replies.lingering.isEmpty { responder.replies.cutIdle() }
+        guard gate != nil else { return forwarder.continueRecovery(&responder) }
         if !precautions.isEmpty { finishBackupTurn() }
         copies.renewLeases(&forwarder)
-        if responder.waits.parked.reasons[.owner] { outages.resend(&forwarder, &responder) }
+        forwarder.continueRecovery(&responder)
         if !responder.postponed.isEmpty { forwarder.sendPostponed(&responder) }
-        if outages.isBusy(responder) { outages.step(&forwarder, &responder) }
         if forwarder.faults.hasSlowReplies { forwarder.continueSlowReplies(&responder) }
         responder.readWindow.finishTurn(
             forwarder.links, responder.replies.connections, at: now.instant)
@@ -225,7 +226,10 @@ public struct ClusterRouter: ~Copyable {
         next = min(next, copies.renewalDue ?? .distantFuture)
         next = min(next, responder.readWindow.nextDeadline(after: now))
         next = min(next, restart.nextDeadline(forwarder))
-        next = min(next, outages.nextDeadline(responder))
+        if forwarder.deletes.isBusy || responder.waits.parked.reasons[.lateAnswer] {
+            next = min(next, forwarder.nextDelivery)
+        }
+        if !responder.replies.lingering.isEmpty { next = min(next, now + .milliseconds(1)) }
         // Wake up soon to retry, because a routing table change usually completes quickly.
         if responder.waits.parked.reasons[.owner] { next = min(next, now + .milliseconds(3)) }
         if forwarder.faults.isWatching { next = min(next, now + LinkWatch.checkInterval) }

@@ -21,6 +21,20 @@ extension ClusterRouter {
     /// Returns true if this event loop is sending the hand-off with this ID.
     package func sends(handOff id: UInt64) -> Bool { handOffs.departures.contains { $0.id == id } }
 
+    /// Returns true if a client's write of a key is in flight, parked, deferred or held.
+    package func hasPendingWrite(of hash: KeyHash) -> Bool {
+        func isWrite(_ request: PendingRequest) -> Bool {
+            request.hash == hash && request.failure.isOfChange && request.connection != .nobody
+        }
+        var isFound =
+            responder.waits.parked.contains { isWrite($0.request) }
+            || responder.waits.replies.requests().contains(where: isWrite)
+        for case let link? in forwarder.links.places {
+            link.pointee.state.open?.pointee.forEach { isFound = isFound || isWrite($0) }
+        }
+        return isFound || deferred.replies.values.contains { $0.command.hash == hash }
+    }
+
     /// Returns true if the deferred command with this ticket has not been answered yet.
     package func awaits(ticket: UInt64) -> Bool { deferred.replies[ticket] != nil }
 
@@ -63,7 +77,7 @@ extension ClusterRouter {
             // its reply may wait for a backup, or for the end of an interruption.
             let extra =
                 Interval.milliseconds(backups.plan == nil ? 3_500 : 7_500)
-                + (forwarder.faults.interruptionWait - Outage.writeWait)
+                + (forwarder.faults.interruptionWait - Timing.silentLink)
             if let read, read.deadline + extra < forwarder.now {
                 throw BrokenInvariant(description: "\(number) is waiting past its deadline")
             }
@@ -101,7 +115,7 @@ extension Forwarder {
         guard now == responder.now else {
             throw BrokenInvariant(description: "the forwarder and the responder differ in time")
         }
-        if let broken = links.brokenInvariant(faults) {
+        if let broken = links.brokenInvariant {
             throw BrokenInvariant(description: broken)
         }
         var claims = Claims()
@@ -136,11 +150,12 @@ extension Forwarder {
                 throw BrokenInvariant(description: "request \(request.slot) goes to a backup node")
             }
             guard request.isBackedUp else { continue }
-            if command.reason == .owner, command.end > request.beganAt + Outage.limit {
+            let wait = request.failure.isOfChange ? Timing.longWriteWait : Timing.backedUpReadWait
+            if command.reason == .owner, command.end > request.beganAt + wait {
                 throw BrokenInvariant(description: "request \(request.slot) waits too long")
             }
             let isDeletion = request.verb == .delete || request.verb == .metaDelete
-            if !isDeletion, command.answer != nil || command.reason == .delete {
+            if !isDeletion, command.write != nil || command.reason == .lateAnswer {
                 throw BrokenInvariant(description: "write \(request.slot) may get a soft answer")
             }
         }

@@ -47,6 +47,8 @@ public protocol RouterHost: AnyObject, ShardSet, SharedHandOffProgress {
     var isGuest: Bool { get }
     /// True if the node's ``OutageLedger`` lists any owed delete; reading this takes no lock.
     var owesDeletes: Bool { get }
+    /// The clock by which the node's next process can tell the age of an owed delete.
+    var machineClock: MachineClock { get }
 
     /// Calls `body` with the node's owed deletes and counts of soft answers.
     func useOutageLedger<Result: Sendable>(_ body: (inout OutageLedger) -> Result) -> Result
@@ -98,6 +100,10 @@ public enum RouterEvent: Sendable {
     /// The adopted table lists this process, so memory that survives a restart must now name it as
     /// the owner of the items.
     case admitted
+    /// The loop owes a further delete, which must be in its file before this call returns.
+    case owed(OwedDelete)
+    /// The loop owes only these deletes, which replace its file.
+    case stillOwed([OwedDelete])
     /// News for a guest, or from one.
     case guest(GuestEvent)
 }
@@ -168,6 +174,8 @@ extension RouterHost {
 
     /// By default a host is a member, or standalone.
     public var isGuest: Bool { false }
+    /// By default no other process shares a host's clock.
+    public var machineClock: MachineClock { MachineClock(id: 0, origin: 0) }
     /// By default a host has no flash.
     public var flash: (any FlashDevice)? { nil }
 

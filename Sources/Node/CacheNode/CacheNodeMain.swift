@@ -139,11 +139,11 @@ public enum CacheNodeMain {
             // The node keeps serving its clients until other nodes have taken over its keys.
             var extended = shared.clock.now
             shared.cluster?.leave(shared) { shared.extendStop(manager, last: &extended) }
-            shared.cluster?.saveOwedDeletes(logger)
             pthread_join(control, nil)
         }
         shared.stop()
         for thread in threads { pthread_join(thread, nil) }
+        shared.cluster?.saveOwedDeletes(logger)
         if let merger { pthread_join(merger, nil) }
         pthread_join(authWorker, nil)
         flash?.close()

@@ -168,11 +168,7 @@ package final class ClusterStart: NodeStart {
 
     /// Starts the control thread.
     package func run(_ node: any ControlledNode) throws(NodeError) -> NodeThread.Handle {
-        if let path = cluster.configuration.dataDirectory {
-            try cluster.loadOwedDeletes(from: path, node.logger)
-        }
-        // The loop gets this before its first table, so no key is served without its owed delete.
-        node.send(.inheritDeletes, loop: 0)
+        try cluster.inheritOwedDeletes(on: node)
         let control = try ControlThread(
             node, cluster, disk: disk, instance: instance, effects: effects, sockets: sockets)
         return try ControlThread.start(control)

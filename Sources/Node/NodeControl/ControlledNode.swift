@@ -91,7 +91,7 @@ package enum LoopOrder: Sendable {
     /// Deliver the deletes that the previous process still owed.
     case inheritDeletes
     /// Report the deletes that are still owed, because the node has left the cluster.
-    case listDeletes(LoopAnswer<[InheritedDelete]>)
+    case listDeletes(LoopAnswer<[OwedDelete]>)
     /// Report the size of the items in the loop's shards, because the node is about to leave.
     case countBytes(LoopAnswer<Int>)
     /// Make all of the node's items misses, as if they had been evicted.

@@ -3,8 +3,6 @@ public import Placement
 
 /// An option whose value a cluster stores when it is founded, and which nodes ignore afterwards.
 public enum FoundingOption: Equatable, Sendable {
-    /// `--outage-answers`.
-    case outageAnswers(areSoft: Bool)
     /// `--failover`.
     case failover(isFast: Bool)
     /// `--follow`.
@@ -23,7 +21,7 @@ public enum FoundingOption: Equatable, Sendable {
         let (name, value) = words
         let remedy =
             switch self {
-            case .outageAnswers, .failover, .follow: "change it with `kiln \(name) \(value)`"
+            case .failover, .follow: "change it with `kiln \(name) \(value)`"
             case .clientHash: "`kiln clients` shows what the cluster has learned"
             case .placement, .withoutQuorum: "it cannot be changed"
             }
@@ -34,7 +32,6 @@ public enum FoundingOption: Equatable, Sendable {
     /// Returns the same option with the cluster's value.
     private func inForce(_ topology: Topology) -> Self {
         switch self {
-        case .outageAnswers: .outageAnswers(areSoft: topology.ring.answersSoftly)
         case .failover: .failover(isFast: topology.ring.failsOverFast)
         case .follow(let mode): .follow(topology.placement.mayFollow ? topology.followMode : mode)
         case .clientHash: .clientHash(topology.function)
@@ -45,7 +42,6 @@ public enum FoundingOption: Equatable, Sendable {
 
     private var words: (name: String, value: String) {
         switch self {
-        case .outageAnswers(let areSoft): ("outage-answers", areSoft ? "soft" : "errors")
         case .failover(let isFast): ("failover", FailoverReport.word(isFast: isFast))
         case .follow(let mode): ("follow", "\(mode)")
         case .clientHash(let function): ("client-hash", "\(function)")

@@ -50,6 +50,8 @@ package struct UnsafeSwitches: OptionSet, Sendable {
     package static let followsQuickly = UnsafeSwitches(rawValue: 1 << 12)
     /// Move every value to flash before a command uses it.
     package static let forcesFlash = UnsafeSwitches(rawValue: 1 << 13)
+    /// Owe flushes in place of all but about 16 deletes.
+    package static let hasSmallLedger = UnsafeSwitches(rawValue: 1 << 9)
 
     #if KILN_TEST_SWITCHES
         private static let names: [(String, UnsafeSwitches)] = [
@@ -58,7 +60,7 @@ package struct UnsafeSwitches: OptionSet, Sendable {
             ("ignore-epochs", .ignoresEpochs), ("ignore-deadlines", .ignoresDeadlines),
             ("ignore-fences", .ignoresFences), ("forgive-at-once", .forgivesAtOnce),
             ("former-protocol", .usesPreviousProtocol), ("few-versions", .hasFewVersions),
-            ("force-flash", .forcesFlash),
+            ("force-flash", .forcesFlash), ("small-ledger", .hasSmallLedger),
         ]
 
         /// The switches that the environment sets; read once.

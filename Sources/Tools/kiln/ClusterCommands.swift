@@ -191,25 +191,3 @@ struct ForgetCommand: ParsableCommand {
 
     func run() throws { try showCluster(.change, ["forget", name], options) }
 }
-
-/// `kiln outage-answers`: shows or changes what writes get while their key has no owner.
-struct OutageAnswersCommand: ParsableCommand {
-    static let configuration = CommandConfiguration(
-        commandName: "outage-answers",
-        abstract: "Show or change what writes get while their key has no owner.",
-        discussion: """
-            With soft, a write gets NOT_STORED or NOT_FOUND and its key is deleted later. With \
-            errors, it gets SERVER_ERROR. A change applies to all nodes, and requires a local \
-            connection or the admin right.
-            """)
-
-    @Argument(help: "The new setting; without it, the current one is shown.")
-    var kind: OutageAnswers?
-
-    @OptionGroup var options: QueryOptions
-
-    func run() throws {
-        guard let kind else { return try showCluster(.outageAnswers, ["outage-answers"], options) }
-        try showCluster(.change, ["outage-answers", kind.rawValue], options)
-    }
-}

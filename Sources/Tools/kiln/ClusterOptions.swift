@@ -37,11 +37,6 @@ enum QuorumPolicy: String, CaseIterable, ExpressibleByArgument {
     case serveStale = "serve-stale"
 }
 
-/// The answers that writes get while their key has no owner.
-enum OutageAnswers: String, CaseIterable, ExpressibleByArgument {
-    case soft, errors
-}
-
 /// A list of peer addresses: `HOST[:PORT][,HOST[:PORT]]`.
 struct NodeAddressList: ExplainedArgument {
     var addresses: [NodeAddress]
@@ -242,14 +237,6 @@ struct ClusterOptions: ParsableArguments {
     var withoutQuorum: QuorumPolicy?
 
     @Option(
-        help: ArgumentHelp(
-            "What writes get while their key has no owner. soft: NOT_STORED or NOT_FOUND;"
-                + " errors: SERVER_ERROR. Applies when the cluster is created;"
-                + " `kiln outage-answers` changes it. (default: soft for a new cluster)",
-            valueName: "kind"))
-    var outageAnswers: OutageAnswers?
-
-    @Option(
         help: "Number of voting nodes. (default: 1 for up to 2 nodes, 3 for up to 6, otherwise 5)")
     var voters: Int?
 
@@ -281,7 +268,7 @@ struct ClusterOptions: ParsableArguments {
                 || weight != nil
                 || zone != nil || placement != nil || rangeSplits != nil || voters != nil
                 || follow != nil || clientHash != nil
-                || withoutQuorum != nil || outageAnswers != nil || isPeerTLSGiven
+                || withoutQuorum != nil || isPeerTLSGiven
             guard isGiven else { return nil }
             var cluster = ClusterConfiguration()
             cluster.join = join?.addresses ?? []
@@ -299,7 +286,7 @@ struct ClusterOptions: ParsableArguments {
             cluster.drainTimeout = drainTimeout
             cluster.ring = RingSettings(
                 placement ?? .xxh3, splits: try splits, servesStale: withoutQuorum == .serveStale,
-                answersSoftly: outageAnswers != .errors, followMode: follow ?? .on)
+                answersSoftly: true, followMode: follow ?? .on)
             cluster.ring.start(with: try positionFunction)
             cluster.foundingOptions = try foundingOptions
             return cluster
@@ -310,7 +297,6 @@ struct ClusterOptions: ParsableArguments {
     private var foundingOptions: [FoundingOption] {
         get throws {
             let options: [FoundingOption?] = [
-                outageAnswers.map { .outageAnswers(areSoft: $0 != .errors) },
                 follow.map { .follow($0) }, placement.map { .placement($0) },
                 clientHash == nil ? nil : .clientHash(try positionFunction),
                 withoutQuorum.map { .withoutQuorum(servesStale: $0 == .serveStale) },

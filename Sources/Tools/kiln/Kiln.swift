@@ -42,7 +42,7 @@ struct Kiln: ParsableCommand {
                     MembersCommand.self, RingCommand.self, FollowCommand.self,
                     RaftCommand.self, RebalanceCommand.self,
                     DrainCommand.self, WeightCommand.self, LeaveCommand.self, ForgetCommand.self,
-                    OutageAnswersCommand.self, FailoverCommand.self, AfterOutageCommand.self,
+                    FailoverCommand.self, AfterOutageCommand.self,
                     BackupCommand.self,
                 ]),
             CommandGroup(

@@ -66,7 +66,6 @@ struct NearOptions: ParsableArguments {
             ("--peer-tls-cert", options.peerCertificate != nil),
             ("--backup", !survival.backups.isEmpty), ("--flash", survival.flash != nil),
             ("--after-outage", survival.afterOutage != nil), ("--keep-vote", survival.keepVote),
-            ("--outage-answers", options.outageAnswers != nil),
             ("--failover", survival.failover != nil),
             ("--follow", options.follow != nil), ("--client-hash", options.clientHash != nil),
         ]

@@ -28,7 +28,7 @@ struct ServeCommand: ParsableCommand {
     @OptionGroup(title: "Cluster") var cluster: ClusterOptions
     @OptionGroup(title: "Near nodes") var near: NearOptions
     @OptionGroup(title: "Process") var process: ProcessOptions
-    @OptionGroup(title: "Accepted for compatibility with memcached") var ignored: IgnoredOptions
+    @OptionGroup(title: "Accepted for compatibility") var ignored: IgnoredOptions
 
     /// Returns the configuration from these options, before it is validated.
     func nodeConfiguration(cores: Int) throws -> NodeConfiguration {
@@ -366,7 +366,7 @@ struct ProcessOptions: ParsableArguments {
     }
 }
 
-/// memcached's options that Kiln accepts but ignores, such as those for slabs and daemon mode.
+/// The options that Kiln accepts but ignores, such as memcached's for slabs and daemon mode.
 struct IgnoredOptions: ParsableArguments {
     @Flag(
         name: [.customShort("d"), .customLong("daemon")],
@@ -403,6 +403,9 @@ struct IgnoredOptions: ParsableArguments {
         help: "Ignored. In memcached, the number of NAPI IDs.")
     var queues: PositiveCount?
 
+    @Option(help: "Ignored. Writes get true answers or errors in every outage.")
+    var outageAnswers: String?
+
     @Option(
         name: [.customShort("o"), .customLong("extended")],
         help: ArgumentHelp(
@@ -419,6 +422,7 @@ struct IgnoredOptions: ParsableArguments {
         if largePages { node.ignoredOptions.append("-L") }
         if let slabMinimum { node.ignoredOptions.append("-n \(slabMinimum)") }
         if let slabGrowth { node.ignoredOptions.append("-f \(slabGrowth)") }
+        if let outageAnswers { node.ignoredOptions.append("--outage-answers \(outageAnswers)") }
         if let queues { node.ignoredOptions.append("-N \(queues.value)") }
         for options in extended {
             if options.tracksSizes { node.tracksSizes = true }

@@ -144,7 +144,6 @@ import Testing
                     + " raft, events, locks, locks break NAME, rebalance,"
                     + " rebalance plan [drain=NAME] [weight=NAME:W], rebalance pause,"
                     + " rebalance resume, drain NAME [cancel], weight NAME W|own,"
-                    + " outage-answers, outage-answers soft, outage-answers errors,"
                     + " failover, failover fast, failover patient,"
                     + " after-outage, after-outage auto, after-outage forget, after-outage keep,"
                     + " backup, backup add PREFIX*.., backup remove PREFIX*..,"

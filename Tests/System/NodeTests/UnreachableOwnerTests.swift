@@ -1,20 +1,17 @@
 import Glibc
 import Testing
 
-/// Tests the replies to clients when the owner of a key does not answer, without soft answers.
+/// Tests the replies to clients when the owner of a key does not answer.
 @Suite(.serialized) struct UnreachableOwnerTests {
-    private static let plainReads = ["get k": "END", "gets k": "END", "mg k v": "EN"]
-    private static let others = [
-        "set k 0 0 1\r\n1", "add k 0 0 1\r\n1", "delete k", "incr k 1", "touch k 0", "gat 0 k",
-        "ms k 1\r\n1", "md k", "ma k", "mg k N30 T9 v", "mg k T0", "mg k R5 v",
+    private static let answered = [
+        "get k": "END", "gets k": "END", "mg k v": "EN", "set k 0 0 1\r\n1": "NOT_STORED",
+        "ms k 1\r\n1": "NS", "touch k 0": "SERVER_ERROR owner unreachable",
     ]
 
-    private func checkAnswers(_ client: TextClient, _ words: String) throws {
-        for (command, reply) in Self.plainReads {
-            #expect(try client.ask(command) == reply, "\(command)")
-        }
-        for command in Self.others {
-            #expect(try client.ask(command) == "SERVER_ERROR \(words)", "\(command)")
+    private func checkAnswers(_ client: TextClient) throws {
+        // The extensions come first, because they would wait for an owed delete.
+        for command in ["mg k N30 T9 v", "mg k R5 v"] {
+            #expect(try client.ask(command) == "SERVER_ERROR owner unreachable", "\(command)")
         }
         // A client that would fill the key is told to retry, and not to ask the origin.
         #expect(try client.ask("mg k N30") == "HD Z")
@@ -22,35 +19,39 @@ import Testing
         #expect(try client.line() == "")
         #expect(try client.ask("mg k N30 O7 k v") == "VA 0 O7 kk Z")
         #expect(try client.line() == "")
+        for (command, reply) in Self.answered.sorted(by: <) {
+            #expect(try client.ask(command) == reply, "\(command)")
+        }
     }
 
     @Test func aStoppedOwnerIsGivenUpAfterASecond() throws {
-        let cluster = try NodeCluster(weights: [0, 1], flags: "--outage-answers errors")
+        let cluster = try NodeCluster(weights: [0, 1])
         let client = try cluster.client(0)
         #expect(try client.ask("set k 0 0 1\r\n1") == "STORED")
         cluster.nodes[1].signal(SIGSTOP)
         var status: Int32 = 0
         waitpid(cluster.nodes[1].processIdentifier, &status, WUNTRACED)
         let start = time(nil)
-        #expect(try client.ask("set k 0 0 1\r\n2") == "SERVER_ERROR outcome unknown")
+        #expect(try client.ask("add late 0 0 1\r\n2") == "SERVER_ERROR outcome unknown")
         #expect(time(nil) - start <= 3)
-        try checkAnswers(client, "owner unreachable")
+        try checkAnswers(client)
         cluster.nodes[1].signal(SIGCONT)
         try cluster.awaitOwners(through: cluster.nodes[0])
-        #expect(try client.list("get k") == ["VALUE k 0 1", "1"], "what came late is not executed")
+        #expect(try client.list("get late") == [], "what came late is not executed")
+        #expect(try client.list("get k") == [], "the value that a refused set was to replace")
     }
 
     @Test func aKilledOwnerIsFoundAgain() throws {
-        let cluster = try NodeCluster(weights: [0, 1], flags: "--outage-answers errors")
+        let cluster = try NodeCluster(weights: [0, 1])
         let client = try cluster.client(0)
         let leaving = try cluster.client(0)
         #expect(try client.ask("set k 0 0 1\r\n1") == "STORED")
         cluster.nodes[1].signal(SIGKILL)
         _ = cluster.nodes[1].wait()
         usleep(300_000)
-        try checkAnswers(client, "owner unreachable")
-        try leaving.send("set k 0 0 1 noreply\r\n1\r\n")
-        #expect(try leaving.line() == nil, "a refused write without answer ends the connection")
+        try checkAnswers(client)
+        try leaving.send("ms k 1 ME q\r\n1\r\n")
+        #expect(try leaving.line() == nil, "a failed quiet write ends the connection")
         try cluster.restart(1)
         try cluster.awaitOwners(through: cluster.nodes[0])
         #expect(try client.ask("set k 0 0 1\r\n1") == "STORED")

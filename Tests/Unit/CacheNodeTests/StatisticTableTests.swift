@@ -16,7 +16,7 @@ import Testing
     private static let computedInCluster: Set = [
         "node", "cluster_id", "epoch", "installed_epoch", "settled_epoch", "leader", "term", "role",
         "members", "alive", "voters", "serve_lease_ms", "health_multiplier", "one_hop_percent",
-        "outage_answers", "soft_answers", "late_answers", "owed_deletes", "owed_deletes_total",
+        "soft_answers", "late_answers", "owed_deletes", "owed_deletes_total",
         "owed_delete_overflows",
     ]
 

@@ -110,7 +110,7 @@ import Testing
             let found = try #require(
                 times.latestVersion(before: Instant(nanoseconds: (last - age) * 10_000_000)))
             let error = Int64(found.value - Version(epoch: 1, counter: 0).value) - (last - age)
-            #expect((0...age / 4).contains(error))
+            #expect((0...age / 16).contains(error))
         }
     }
 }

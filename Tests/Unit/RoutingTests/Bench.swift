@@ -39,13 +39,13 @@ final class Bench {
     /// Creates a cluster in which the router belongs to `m0`; the links to the others are open.
     init(
         members: Int = 3, isOpen: Bool = true, loop: Int = 0, balance: ReadBalance = .twoChoices,
-        isSoft: Bool = false, regions: Int = 0
+        regions: Int = 0
     ) throws {
         (host.loop, host.loops) = (loop, loop + 1)
         host.regions = (0..<regions).map { BenchRegion(number: $0) }
         router = ClusterRouter(host, id: Self.member(0).id, bootID: 1, balance: balance)
         let topology = try Topology(
-            founding: (0..<members).map(Self.member), ring: RingSettings(answersSoftly: isSoft))
+            founding: (0..<members).map(Self.member), ring: RingSettings())
         table = try RoutingTable(topology, for: Self.member(0).id)
         install()
         guard isOpen else { return }

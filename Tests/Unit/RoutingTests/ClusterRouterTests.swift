@@ -23,14 +23,15 @@ import Testing
             of: connection)
     }
 
-    @Test("a client's change waits for an arc that is not settled; all else is refused")
+    @Test("a client's write waits for a key that this node may not serve; all else is refused")
     func routes() {
         let own = KeyRoute.member(bench.place(0), isToHolder: false)
         #expect(route("get k\r\n", .other(2)) == .member(2, isToHolder: false))
         #expect(route("delete k\r\n", .unsettled) == own && route("gat 1 k\r\n", .unsettled) == own)
         #expect(route("get k\r\n", .unsettled) == .refused(.unsettled))
         #expect(route("delete k\r\n", .unsettled, isPeer: true) == .refused(.unsettled))
-        #expect(route("delete k\r\n", .withheld) == .refused(.withheld))
+        #expect(route("delete k\r\n", .withheld) == own)
+        #expect(route("mg k N30\r\n", .withheld) == .refused(.withheld))
         #expect(route("get k\r\n", .moved, isPeer: true) == .refused(.moved))
     }
 

@@ -27,13 +27,26 @@ import Testing
         #expect(bench.deliver(client) == "MN\r\n" && bench.router.cutConnections == [])
     }
 
-    @Test(arguments: ["md KEY q\r\n", "delete KEY noreply\r\n", "ms KEY 1 q\r\nx\r\n"])
-    func noReplyFollowsAQuietWriteThatFailedAtOnce(_ text: String) {
-        bench.close(1)
+    @Test(arguments: ["ma KEY q\r\n", "incr KEY 1 noreply\r\n", "ms KEY 1 q MA\r\nx\r\n"])
+    func noReplyFollowsAQuietWriteThatFailed(_ text: String) {
         bench.forward(text.replacing("KEY", with: remote), of: client, to: 1)
-        #expect(bench.router.cutConnections == [client])
+        bench.close(1)
         bench.reply.bytes.append("MN\r\n")
         #expect(bench.deliver(client) == "")
+        for _ in 0..<2 { bench.turn() }
+        #expect(bench.router.cutConnections == [client] && bench.closed == [client])
+    }
+
+    @Test func theDeletesBehindAFailedQuietWriteAreStillOwed() {
+        bench.forward("ma \(remote) q\r\n", of: client, to: 1)
+        bench.close(1)
+        for number in 0..<5 {
+            bench.turn()
+            #expect(bench.closed.isEmpty)
+            bench.forward("md key-\(number) q\r\n", of: client, to: 1)
+        }
+        for _ in 0..<3 { bench.turn() }
+        #expect(bench.closed == [client] && bench.host.outages.count == 5)
     }
 
     @Test(arguments: [

@@ -140,6 +140,7 @@ import Testing
         let stored = DeferredResult(ticket: second, command: [], reply: Array("STORED\r\n".utf8))
         bench.router.handleMail(
             .results([stored, DeferredResult(ticket: first, command: Array(set("a").utf8))]))
+        bench.turn()
         #expect(bench.take(client) == "SERVER_ERROR owner unreachable\r\nSTORED\r\n")
         let retries = bench.router.responder.waits.parked[.owner]
         #expect(retries.isEmpty)

@@ -9,7 +9,7 @@ import Testing
     private let bench: Bench
     private let lost = Bench.member(1).id
 
-    init() throws { bench = try Bench(isSoft: true) }
+    init() throws { bench = try Bench() }
 
     /// Lets time pass, and returns the number of questions that member 2 has got.
     @discardableResult

@@ -10,7 +10,7 @@ import Testing
     private let bench: Bench
 
     init() throws {
-        bench = try Bench(isSoft: true)
+        bench = try Bench()
         bench.router.install(
             ServeGate(bench.table), OwnHandOffs(bench.table, bootID: 1), ClusterFlushes(),
             expectedBackups: BackupList([Array("s:".utf8)]))
@@ -43,11 +43,15 @@ import Testing
         #expect(route("row:1") != nil)
     }
 
-    @Test func afterFiveSecondsAWriteIsRefusedWithoutASoftAnswer() {
+    @Test func afterFiveSecondsAWriteGoesOnAndItsOwedDeleteWaitsForTheTable() {
         #expect(route("s:1") == nil)
         bench.pass(milliseconds: 4_990)
         #expect(route("s:1") == nil)
         bench.pass(milliseconds: 20)
-        #expect(route("s:1") == .refused(.withheld))
+        #expect(route("s:1") == .member(0, isToHolder: false))
+        bench.forward("set s:1 0 0 1\r\nx\r\n", of: bench.connect(), to: 0)
+        for _ in 0..<50 { bench.pass(milliseconds: 10) }
+        #expect(bench.router.owedDeletes.map(\.sparesBackedUp) == [true])
+        #expect(!(bench.requests(1) + bench.requests(2)).contains { $0.text.hasPrefix("md s:1") })
     }
 }

@@ -57,7 +57,7 @@ import Testing
 
     @Test func whatHasNoAnswerIsUnknownAndNeverSentAgain() {
         let client = bench.connect()
-        bench.forward("set a 0 0 1\r\n1\r\n", of: client, to: 1)
+        bench.forward("add a 0 0 1\r\n1\r\n", of: client, to: 1)
         bench.forward("get b\r\n", of: client, to: 1)
         bench.pass(milliseconds: 999)
         #expect(bench.take(client) == "" && bench.requests(1).count == 2)
@@ -66,8 +66,8 @@ import Testing
         #expect(bench.finished == [.silent, .silent] && bench.hungUp.count == 1)
         // The answer arrives late, when no client is waiting for it.
         bench.answer(1, 1, "STORED\r\n")
-        bench.forward("set a 0 0 1\r\n2\r\n", of: client, to: 1)
-        #expect(bench.take(client) == "SERVER_ERROR owner unreachable\r\n")
+        bench.forward("get a\r\n", of: client, to: 1)
+        #expect(bench.take(client) == "END\r\n")
         #expect(bench.requests(1) == [])
         bench.open(1)
         bench.forward("get b\r\n", of: client, to: 1)
@@ -78,7 +78,7 @@ import Testing
 
     @Test func aNodeThatLetsOneRequestWaitIsAskedNothingMore() {
         let (client, other) = (bench.connect(), bench.connect())
-        bench.forward("set a 0 0 1\r\n1\r\n", of: client, to: 1)
+        bench.forward("add a 0 0 1\r\n1\r\n", of: client, to: 1)
         bench.pass(milliseconds: 600)
         bench.forward("set b 0 0 1\r\n1\r\n", of: other, to: 1)
         bench.pass(milliseconds: 400)
@@ -108,7 +108,7 @@ import Testing
 
     @Test func aBrokenLinkLeavesAllThatWasAskedUnknown() {
         let client = bench.connect()
-        bench.forward("delete a\r\n", of: client, to: 1)
+        bench.forward("incr a 1\r\n", of: client, to: 1)
         bench.forward("mg b v k\r\n", of: client, to: 1)
         bench.close(1)
         #expect(bench.take(client) == "SERVER_ERROR outcome unknown\r\nEN kb\r\n")
@@ -118,20 +118,22 @@ import Testing
     @Test func aQuietCommandThatFailsEndsItsConnection() {
         let client = bench.connect()
         bench.forward("get a\r\n", of: client, to: 2)
-        bench.forward("set b 0 0 1 noreply\r\n1\r\n", of: client, to: 1)
+        bench.forward("add b 0 0 1 noreply\r\n1\r\n", of: client, to: 1)
         bench.forward("get c\r\n", of: client, to: 2)
         bench.close(1)
         let requests = bench.requests(2)
         bench.answer(2, requests[1].identifier, "VALUE c 0 1\r\n1\r\nEND\r\n")
         #expect(bench.take(client) == "")
         bench.answer(2, requests[0].identifier, "END\r\n")
+        for _ in 0..<2 { bench.turn() }
         #expect(bench.take(client) == "END\r\n" && bench.closed == [client])
     }
 
     @Test func aConnectionStaysCutWhenNothingIsPending() {
         let client = bench.connect()
+        bench.forward("incr b 1 noreply\r\n", of: client, to: 1)
         bench.close(1)
-        bench.forward("delete b noreply\r\n", of: client, to: 1)
+        for _ in 0..<2 { bench.turn() }
         #expect(bench.router.responder.replies.cut == [client])
         // Otherwise the loop would send its own next reply straight to the socket.
         let mustUseQueue = bench.router.responder.replies.hasOutstanding(client)
@@ -161,10 +163,10 @@ import Testing
     /// The router was not notified that the link closed.
     @Test func anotherOpeningLeavesAllThatWasAskedUnknown() {
         let client = bench.connect()
-        bench.forward("delete a\r\n", of: client, to: 1)
+        bench.forward("incr a 1\r\n", of: client, to: 1)
         bench.open(1)
         #expect(bench.take(client) == "SERVER_ERROR outcome unknown\r\n")
-        bench.forward("delete a\r\n", of: client, to: 1)
+        bench.forward("incr a 1\r\n", of: client, to: 1)
         #expect(bench.requests(1).map(\.identifier) == [1, 2])
     }
 

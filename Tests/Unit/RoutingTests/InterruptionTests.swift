@@ -11,7 +11,7 @@ import Testing
     private let key: String
 
     init() throws {
-        bench = try Bench(isSoft: true)
+        bench = try Bench()
         bench.router.interruptionWait = .seconds(3)
         (client, key) = (bench.connect(), try bench.key(of: 1))
     }
@@ -87,11 +87,15 @@ import Testing
         _ = try send("get \(key)\r\n")
         pass(3_100)
         _ = bench.take(client)
-        for (delay, reply) in [(0, "NOT_FOUND"), (1_500, "SERVER_ERROR owner unreachable")] {
+        bench.forward("incr \(key) 1\r\n", of: client, to: 1)
+        bench.turn()
+        #expect(bench.take(client) == "SERVER_ERROR owner unreachable\r\n", "it waits no more")
+        for (delay, reply) in [(0, ""), (1_500, "SERVER_ERROR owner unreachable\r\n")] {
             pass(delay)
-            bench.forward("incr \(key) 1\r\n", of: client, to: 1)
+            let client = bench.connect()
+            bench.forward("delete \(key)\r\n", of: client, to: 1)
             bench.turn()
-            #expect(bench.take(client) == "\(reply)\r\n")
+            #expect(bench.take(client) == reply)
         }
     }
 }

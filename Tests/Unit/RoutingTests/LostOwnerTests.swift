@@ -12,7 +12,7 @@ import Testing
     private let key: String
 
     init() throws {
-        let bench = try Bench(isSoft: true)
+        let bench = try Bench()
         let before = bench.table.topology
         let backedUp = try #require(try before.backingUp(adding: [[]], removing: []))
             .reviewingBackups(after: before)
@@ -83,6 +83,18 @@ import Testing
         try bench.install(before.losing(Bench.member(1).id).reviewingBackups(after: before))
         bench.turn()
         #expect(bench.router.responder.waits.parked[.owner].map(\.request.isRepeat) == [true])
+    }
+
+    @Test func aReadWaitsForAMinuteAndADeleteIsOwedHoweverLongThatLasts() throws {
+        for member in 1...2 { bench.close(member) }
+        forward("get \(key)\r\n")
+        for _ in 0..<599 { bench.pass(milliseconds: 100) }
+        #expect(bench.take(client) == "")
+        bench.pass(milliseconds: 100)
+        #expect(bench.take(client).hasPrefix("SERVER_ERROR"))
+        forward("delete \(key)\r\n")
+        for _ in 0..<51 { bench.pass(milliseconds: 100) }
+        #expect(bench.take(client).hasPrefix("SERVER_ERROR") && bench.host.outages.count == 1)
     }
 
     /// A node that has just started does not know yet that the cluster has backups.

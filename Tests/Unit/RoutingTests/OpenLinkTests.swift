@@ -22,7 +22,7 @@ import Testing
         func add(until second: Int64) -> UInt64 {
             slots += 1
             let began = Instant(
-                nanoseconds: second * 1_000_000_000 - PendingRequest.timeout.nanoseconds)
+                nanoseconds: second * 1_000_000_000 - Timing.request.nanoseconds)
             return link.add(
                 PendingRequest(
                     PeerCommand(.get, KeyHash(value: 1), .end),

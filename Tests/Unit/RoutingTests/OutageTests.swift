@@ -5,7 +5,7 @@ import Testing
 
 @testable import Routing
 
-/// Writes to a key of member 1, which is lost, in a cluster with soft answers.
+/// Writes to a key of member 1, which is lost.
 @Suite struct OutageTests {
     private let bench: Bench
     private let client: ConnectionNumber
@@ -14,7 +14,7 @@ import Testing
     private var set: String { "set \(key) 0 0 1\r\nx\r\n" }
 
     init() throws {
-        let (bench, after) = (try Bench(isSoft: true), try Bench())
+        let (bench, after) = (try Bench(), try Bench())
         try after.install(members: [0, 2])
         let keys = (0..<1_000).map { "key-\($0)" }
         key = try #require(keys.first { bench.owner(of: $0) == 1 && after.owner(of: $0) == 2 })
@@ -84,9 +84,9 @@ import Testing
         #expect(bench.take(client) == "" && bench.paused == [client])
         pass(30)
         #expect(bench.take(client) == "NOT_STORED\r\n")
-        bench.forward("incr other 1\r\n", of: client, to: 1)
+        bench.forward("set other 0 0 1\r\nx\r\n", of: client, to: 1)
         bench.turn()
-        #expect(bench.take(client) == "NOT_FOUND\r\n" && bench.paused.isEmpty)
+        #expect(bench.take(client) == "NOT_STORED\r\n" && bench.paused.isEmpty)
         #expect(bench.host.outages.earlyAnswers == 2 && bench.host.outages.count == 2)
     }
 
@@ -99,6 +99,72 @@ import Testing
         #expect(request.text == set)
         reply(1, request, "STORED\r\n")
         #expect(bench.take(client) == "STORED\r\n" && bench.host.outages.total == 0)
+    }
+
+    @Test(arguments: [
+        ("add KEY 0 0 1\r\nx", 400), ("replace KEY 0 0 1\r\nx", 400), ("touch KEY 60", 400),
+        ("append KEY 0 0 1\r\nx", 400), ("cas KEY 0 0 1 7\r\nx", 400), ("incr KEY 1", 900),
+    ])
+    func aConditionalWriteGetsItsOwnersAnswerOrAnError(command: String, wait: Int) throws {
+        let text = command.replacing("KEY", with: key) + "\r\n"
+        bench.close(1)
+        bench.forward(text, of: client, to: 1)
+        pass(wait - 10)
+        #expect(bench.take(client) == "")
+        pass(30)
+        #expect(bench.take(client) == "SERVER_ERROR owner unreachable\r\n")
+        bench.forward(text, of: client, to: 1)
+        pass(wait - 100)
+        try bench.install(members: [0, 2])
+        reply(2, try next(2), "THE ANSWER\r\n")
+        #expect(bench.take(client) == "THE ANSWER\r\n" && bench.host.outages.total == 0)
+    }
+
+    /// Dispatches commands for member 1 on one connection, and returns their replies.
+    private func dispatch(_ commands: [String], every milliseconds: Int = 420) -> [String] {
+        var handle = bench.handle(client)
+        return commands.map { command in
+            _ = bench.withCommand(command.replacing("KEY", with: key) + "\r\n") {
+                bench.router.dispatch(
+                    $0, .member(bench.place(1), isToHolder: false), of: &handle, in: bench.host,
+                    reply: &bench.reply)
+            }
+            pass(milliseconds)
+            return bench.take(client)
+        }
+    }
+
+    @Test func onlyAnAddThatDirectlyFollowsAReadOfItsKeyIsAFill() {
+        bench.close(1)
+        let add = "add KEY 0 0 1\r\nx"
+        let replies = dispatch(["get KEY", add, add, "gets KEY", "get other", add])
+        let (miss, error) = ("END\r\n", "SERVER_ERROR owner unreachable\r\n")
+        #expect(replies == [miss, "NOT_STORED\r\n", error, miss, miss, error])
+        #expect(bench.host.outages.total == 0)
+    }
+
+    @Test func aFillThatWasSentIsAnsweredOnceItCanNoLongerRun() throws {
+        _ = dispatch(["get KEY", "add KEY 0 0 1\r\nx"], every: 0)
+        let began = bench.now
+        #expect(bench.frames(1).last?.header.deadline ?? began <= began + .milliseconds(400))
+        pass(490)
+        #expect(bench.take(client) == "END\r\n")
+        pass(20)
+        #expect(bench.take(client) == "NOT_STORED\r\n" && bench.host.outages.total == 0)
+    }
+
+    @Test(arguments: [(BinaryOpcode.touch, false), (.getAndTouch, true)])
+    func aBinaryTouchIsNotToldThatItsItemIsMissing(opcode: BinaryOpcode, misses: Bool) {
+        bench.close(1)
+        var handle = bench.handle(client)
+        _ = bench.withRequest(opcode, key, extras: 4) {
+            bench.router.dispatch(
+                $0, .member(bench.place(1), isToHolder: false), of: &handle, in: bench.host,
+                reply: &bench.reply)
+        }
+        pass(420)
+        let status = Array(bench.takeBytes(client).dropFirst(6).prefix(2))
+        #expect(status.count == 2 && status != [0, 0] && (status == [0, 1]) == misses)
     }
 
     @Test func anAddOwesNothingAndASilentWriteKeepsItsConnection() {
@@ -161,26 +227,22 @@ import Testing
     }
 
     @Test(arguments: [
-        (["touch KEY 60", "gat 60 KEY"], [" Z60"]), (["mg KEY T5"], [" Z5"]),
-        (["cas KEY 0 0 1 7\r\nx", "ms KEY 1 C8\r\nx", "touch KEY 9"], [" C7", " C8", " Z9"]),
-        (["ms KEY 1 C8 I\r\nx"], [""]), (["touch KEY 60", "incr KEY 1"], [""]),
-        ((1...5).map { "touch KEY \($0)" }, [""]),
+        (["cas KEY 0 0 1 7\r\nx"], " C7"), (["md KEY C7", "ms KEY 1 C7\r\nx"], " C7"),
+        (["md KEY C7", "md KEY C8"], ""), (["ms KEY 1 C8 I\r\nx"], ""),
+        (["append KEY 0 0 1\r\nx"], ""),
     ])
-    func anOwedDeleteRemovesOnlyWhatItsWritesWouldHaveChanged(writes: [String], flags: [String])
+    func anOwedDeleteRemovesOnlyWhatItsLostWritesWouldHaveChanged(writes: [String], flag: String)
         throws
     {
-        bench.close(1)
         for write in writes {
-            bench.forward(write.replacing("KEY", with: key) + "\r\n", of: client, to: 1)
-            pass(420)
+            bench.forward(write.replacing("KEY", with: key) + "\r\n", of: bench.connect(), to: 1)
         }
+        _ = bench.requests(1)
+        bench.close(1)
         bench.open(1)
-        for flag in flags {
-            let request = try next(1)
-            #expect(parts(request).line == "md \(key)\(flag)" && bench.host.outages.count == 1)
-            reply(1, request, "EX\r\n")
-        }
-        bench.turn()
+        let request = try next(1)
+        #expect(parts(request).line == "md \(key)\(flag)" && bench.host.outages.count == 1)
+        reply(1, request, "EX\r\n")
         #expect(bench.host.outages.count == 0)
     }
 
@@ -299,9 +361,10 @@ import Testing
         #expect(bench.take(client) == "NOT_STORED\r\n")
     }
 
-    @Test func aWriteThatWasOvertakenFails() throws {
+    @Test func aWriteThatWasOvertakenFailsAndOwesItsDelete() throws {
         bench.forward(set, of: client, to: 1)
         bench.refuse(1, try next(1), .overtaken)
+        #expect(parts(try next(1)).line == "md \(key)")
         #expect(bench.take(client) == "SERVER_ERROR owner unreachable\r\n")
     }
 
@@ -328,15 +391,12 @@ import Testing
                     [command], $0, bench.hash(key), place, isAlone: true, of: &connection)
             }
         }
-        #expect(routes == [nil, nil, .refused(.withheld)])
+        #expect(routes == [nil, nil, isRead ? .refused(.withheld) : .member(0, isToHolder: false)])
     }
 
     // MARK: Writes that were sent
 
-    @Test(arguments: [
-        ("set KEY 0 0 1\r\nx", "STORED"), ("add KEY 0 0 1\r\nx", "NOT_STORED"),
-        ("delete KEY", "NOT_FOUND"),
-    ])
+    @Test(arguments: [("set KEY 0 0 1\r\nx", "STORED"), ("delete KEY", "NOT_FOUND")])
     func aWriteToALostOwnerIsAnsweredAfterTheDelete(command: String, answer: String) throws {
         let words = command.split(separator: " ").map { $0 == "KEY" ? key : String($0) }
         bench.forward(words.joined(separator: " ") + "\r\n", of: client, to: 1)
@@ -346,7 +406,7 @@ import Testing
         let request = try next(2)
         let beginning = bench.take(client)
         #expect(
-            beginning.count == ["add": 0, "set": 4, "delete": 5][words[0]]
+            beginning.count == ["set": 4, "delete": 5][words[0]]
                 && (1_000..<1_060).contains(parts(request).age + 30))
         reply(2, request, "NF\r\n")
         bench.turn()
@@ -368,13 +428,15 @@ import Testing
         #expect(beginning + bench.take(client) == "STORED\r\n")
     }
 
-    @Test func aLostWriteWithoutALateAnswerFailsAtOnce() {
-        bench.forward("incr \(key) 1\r\n", of: client, to: 1)
+    @Test(arguments: [
+        ("incr KEY 1", 0), ("add KEY 0 0 1\r\nx", 0), ("touch KEY 60", 0),
+        ("replace KEY 0 0 1\r\nx", 1),
+    ])
+    func aLostWriteWithoutALateAnswerFailsAtOnce(command: String, owed: Int) {
+        bench.forward(command.replacing("KEY", with: key) + "\r\n", of: client, to: 1)
         bench.close(1)
-        bench.turn()
-        #expect(
-            bench.take(client) == "SERVER_ERROR outcome unknown\r\n"
-                && bench.host.outages.count == 1)
+        #expect(bench.take(client) == "SERVER_ERROR outcome unknown\r\n")
+        #expect(bench.host.outages.count == owed)
     }
 
     @Test(arguments: [
@@ -401,19 +463,16 @@ import Testing
         #expect(bench.take(client) == line(clients) && bench.closed.isEmpty)
     }
 
-    @Test(arguments: [("set", "", "STORED"), ("add", " C0", "SERVER_ERROR outcome unknown")])
-    func onlyTheOutcomeOfAnAddStaysUnknownIfTheOwnerComesBack(
-        verb: String, flag: String, answer: String
-    ) throws {
-        bench.forward("\(verb) \(key) 0 0 1\r\nx\r\n", of: client, to: 1)
+    @Test func aLostSetIsAnsweredIfItsOwnerComesBack() throws {
+        bench.forward(set, of: client, to: 1)
         _ = try next(1)
         bench.close(1)
         bench.open(1)
         let request = try next(1)
-        #expect(request.text == "md \(key)\(flag)\r\n")
+        #expect(request.text == "md \(key)\r\n")
         reply(1, request, "HD\r\n")
         pass(1_000, awake: [1])
-        #expect(bench.take(client) == answer + "\r\n")
+        #expect(bench.take(client) == "STORED\r\n")
     }
 
     // MARK: Slow replies
@@ -486,14 +545,6 @@ import Testing
         #expect(bench.take(client) == answer + "\r\n")
     }
 
-    @Test func noReplyBeginsEarlyWithoutSoftAnswers() throws {
-        let bench = try Bench()
-        let client = bench.connect(takesPartialReplies: true)
-        bench.forward(set, of: client, to: 1)
-        for _ in 0..<95 { bench.pass(milliseconds: 10) }
-        #expect(bench.take(client) == "")
-    }
-
     // MARK: Silence
 
     @Test func aSilentOwnersReadsMissAndItsLateAnswerCounts() throws {
@@ -504,9 +555,9 @@ import Testing
         #expect(bench.take(reader) == "")
         pass(30)
         #expect(bench.take(reader) == "END\r\n")
-        bench.forward("touch other 0\r\n", of: reader, to: 1)
+        bench.forward("set other 0 0 1\r\nx\r\n", of: reader, to: 1)
         bench.turn()
-        #expect(bench.take(reader) == "NOT_FOUND\r\n")
+        #expect(bench.take(reader) == "NOT_STORED\r\n")
         reply(1, try #require(bench.requests(1).first), "STORED\r\n")
         #expect(bench.take(client) == "STORED\r\n")
     }
@@ -534,53 +585,58 @@ import Testing
 
     // MARK: Limits
 
-    @Test func afterFiveSecondsWritesGetErrors() {
+    @Test func inALastingOutageNothingWaitsAndNoWriteIsForgotten() {
         let deleter = bench.connect(takesPartialReplies: true)
         let writer = bench.connect(takesPartialReplies: true)
         bench.forward(set, of: writer, to: 1)
         bench.close(1)
         bench.forward("delete other\r\n", of: deleter, to: 1)
-        for second in 0..<7 {
-            bench.forward("add \(second) 0 0 1\r\nx\r\n", of: client, to: 1)
-            pass(900)
-        }
-        let unreachable = "SERVER_ERROR owner unreachable\r\n"
+        _ = dispatch(Array(repeating: "touch KEY 0", count: 7), every: 900)
         #expect(bench.take(deleter) == "NOT_FOUN" && bench.take(writer) == "STORE")
         #expect(bench.closed == [deleter, writer])
-        #expect(bench.take(client).hasSuffix(unreachable))
+        let commands = ["set a 0 0 1\r\nx", "delete b", "delete c noreply", "incr d 1", "gat 9 e"]
+        let error = "SERVER_ERROR owner unreachable\r\n"
+        #expect(dispatch(commands, every: 10) == ["NOT_STORED\r\n", error, "", error, "END\r\n"])
+        #expect(bench.host.outages.count == 5 && !bench.closed.contains(client))
     }
 
     @Test func anOutageRestartsOnceAfterAGap() {
         var outage: Outage?
-        let admitted = [0, 1, 10, 11, 20].map { (second: Int64) in
-            outage.admitsWrite(isNew: true, at: Instant(nanoseconds: second * 1_000_000_000))
+        let isLasting = [0, 1, 10, 11, 20].map { (second: Int64) in
+            let now = Instant(nanoseconds: second * 1_000_000_000)
+            outage.recordWrite(isNew: true, at: now)
+            return outage?.isLasting(at: now)
         }
-        #expect(admitted == [true, true, true, true, false])
+        #expect(isLasting == [false, false, false, false, true])
     }
 
-    @Test func aNodeWithoutALeaseGivesErrorsAfterFiveSeconds() throws {
+    @Test func aNodeWithoutALeaseGivesErrorsAfterFiveSecondsAndStillOwes() throws {
         bench.host.lease.end = bench.now
-        let routes = ["ms k 1 G1"] + Array(repeating: "set k 0 0 1", count: 6)
-        let waits = routes.map { line in
+        let keys = (0..<200).map { "own-\($0)" }.filter { bench.owner(of: $0) == 0 }.prefix(6)
+        let replies = keys.map { key in
+            bench.pass(milliseconds: 10)
+            bench.forward("set \(key) 0 0 1\r\nx\r\n", of: client, to: 0)
             pass(1_000)
-            let route = bench.router.chooseRoute(
-                [bench.command(line + "\r\n")], Array("k".utf8).span.bytes, bench.hash("k"),
-                .withheld,
-                isAlone: true, of: client)
-            return route != .refused(.withheld)
+            return bench.take(client)
         }
-        #expect(waits == [false, true, true, true, true, true, false])
+        let early = Array(repeating: "NOT_STORED\r\n", count: 5)
+        #expect(replies == early + ["SERVER_ERROR no serve lease\r\n"])
+        #expect(bench.host.outages.count == 6)
     }
 
-    @Test func aFullLedgerGivesErrors() {
-        var number: UInt64 = 0
-        while bench.host.outages.add(KeyHash(value: number), keyBytes: 0) { number += 1 }
-        #expect(Int(number) == OutageLedger.bytesLimit / OutageLedger.overheadBytes)
+    @Test(arguments: [false, true])
+    func aWriteThatNoFlushCanStandForGetsAnError(isCovered: Bool) throws {
+        bench.host.outages.bytesLimit = 0
+        let before = bench.table.topology
+        let prefix = Array((isCovered ? "other" : key + ":session").utf8)
+        let after = try #require(try before.backingUp(adding: [prefix], removing: []))
+        try bench.install(after.reviewingBackups(after: before))
         bench.close(1)
         bench.forward(set, of: client, to: 1)
         pass(420)
-        #expect(bench.take(client) == "SERVER_ERROR owner unreachable\r\n")
-        #expect(bench.host.outages.overflows == 2 && bench.host.outages.earlyAnswers == 0)
+        let reply = isCovered ? "NOT_STORED\r\n" : "SERVER_ERROR owner unreachable\r\n"
+        #expect(bench.take(client) == reply && bench.host.outages.overflows == 1)
+        #expect(bench.host.outages.forgotten == (isCovered ? 0 : 1))
     }
 
     @Test func aValueThatDoesNotFitTheRetryListIsAnsweredAtOnce() {
@@ -598,7 +654,7 @@ import Testing
         refuseSet()
         let keys = (0..<5_000).map { "many-\($0)" }.filter { bench.owner(of: $0) == 1 }
         for key in keys.prefix(1_100) {
-            bench.forward("touch \(key) 0\r\n", of: client, to: 1)
+            bench.forward("set \(key) 0 0 1\r\nx\r\n", of: client, to: 1)
             bench.turn()
         }
         bench.open(1)

@@ -25,7 +25,7 @@ import Testing
 
     @Test func aWriteBeyondTheByteLimitKeepsOnlyItsLine() {
         var lines = SentLines()
-        let sending = SentLines.Sending(epoch: 1, steadyDeadline: now, attempt: (write, now))
+        let sending = SentLines.Sending(epoch: 1, steadyEnd: now, attempt: (write, now))
         let text =
             Array("set k 0 0 1\r\n".utf8) + [UInt8](repeating: 120, count: SentLines.byteLimit / 2)
         func add() -> Int16 { text.withUnsafeBytes { lines.add($0, sending) } }

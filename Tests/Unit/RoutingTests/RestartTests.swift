@@ -13,7 +13,7 @@ import Testing
     private var increment: String { "incr \(key) 1\r\n" }
 
     init() throws {
-        bench = try Bench(isSoft: true)
+        bench = try Bench()
         (client, key) = (bench.connect(), try bench.key(of: 1))
     }
 
@@ -71,7 +71,7 @@ import Testing
         pass(1_990)
         #expect(bench.take(client).isEmpty)
         pass(30)
-        #expect(bench.take(client) == "END\r\nNOT_FOUND\r\n")
+        #expect(bench.take(client) == "END\r\nSERVER_ERROR owner unreachable\r\n")
     }
 
     @Test func onlySoManyRequestsWaitInTheLink() {
@@ -160,20 +160,20 @@ import Testing
         bench.close(1)
         bench.forward("set \(key) 0 0 1\r\nx\r\n", of: client, to: 1)
         pass(420)
-        let deletes = try RouterRestart.owedDeletes(of: bench.router).map {
-            try InheritedDelete(protobuf: $0.protobuf)
+        let deletes = try bench.router.owedDeletes.map {
+            try OwedDelete(protobuf: $0.protobuf)
         }
-        let successor = try Bench(isSoft: true)
-        RouterRestart.inherit(deletes, at: successor.now, &successor.router)
+        let successor = try Bench()
+        successor.router.inherit(deletes, at: successor.now)
         #expect(successor.host.outages.contains(bench.hash(key)))
         successor.pass(milliseconds: 10)
         #expect(successor.requests(1).map(\.text).contains("md \(key)\r\n"))
     }
 
     @Test func aSuccessorWithoutClientsRepeatsAnOwedDelete() throws {
-        let successor = try Bench(isOpen: false, isSoft: true)
-        let delete = InheritedDelete(key: Array(key.utf8), isAdd: false)
-        RouterRestart.inherit([delete], at: successor.now, &successor.router)
+        let successor = try Bench(isOpen: false)
+        let delete = OwedDelete(key: Array(key.utf8))
+        successor.router.inherit([delete], at: successor.now)
         for _ in 0..<2 {
             successor.open(1)
             for _ in 0..<3 { successor.pass(milliseconds: 10) }

@@ -36,7 +36,7 @@ import Testing
     @Test func anUnsettledKeyIsAskedForAgainAndThenGivenUp() throws {
         let client = bench.connect()
         let key = try bench.key(of: 1)
-        bench.forward("delete \(key)\r\n", of: client, to: 1)
+        bench.forward("incr \(key) 1\r\n", of: client, to: 1)
         var attempts = 0
         while bench.take(client) == "" {
             for request in bench.requests(1) {
@@ -57,7 +57,9 @@ import Testing
         var request = bench.requests(1)[0]
         request.text = "set \(other) 0 0 1\r\n1\r\n"
         bench.refuse(1, request)
-        #expect(bench.take(client) == "SERVER_ERROR owner unreachable\r\n")
+        bench.turn()
+        #expect(bench.take(client) == "NOT_STORED\r\n")
+        bench.answer(1, bench.requests(1)[0].identifier, "NF\r\n")
         bench.forward("get \(key)\r\n", of: client, to: 1)
         #expect(bench.join("b", of: client, to: 1))
         request = bench.requests(1)[0]
@@ -69,10 +71,10 @@ import Testing
 
     @Test func aRequestWhoseLinkIsGoneFails() throws {
         let client = bench.connect()
-        bench.forward("set \(try bench.key(of: 1)) 0 0 1\r\n1\r\n", of: client, to: 1)
+        bench.forward("add \(try bench.key(of: 1)) 0 0 1\r\n1\r\n", of: client, to: 1)
         bench.refuse(1, bench.requests(1)[0], epoch: 1)
         bench.close(1)
-        bench.turn()
+        for _ in 0..<41 { bench.pass(milliseconds: 10) }
         #expect(bench.take(client) == "SERVER_ERROR owner unreachable\r\n")
         #expect(bench.paused == [] && bench.finished == [.refused])
     }
@@ -142,21 +144,31 @@ import Testing
         bench.pass(milliseconds: 10)
         #expect(bench.outputs.count == 3)
         bench.pass(milliseconds: 1_000)
-        #expect(bench.take(client) == "SERVER_ERROR owner unreachable\r\n", "the link never opened")
+        #expect(bench.take(client) == "NOT_STORED\r\n", "the link never opened")
     }
 
-    @Test func aNodeWithoutATableKeepsNothingForLater() {
-        var forwarder = Forwarder(of: NodeID(1), bootID: 1)
-        var responder = Responder()
-        let client = responder.replies.connect(1)
-        let command = PeerCommand(.set, KeyHash(value: 1), .error)
-        Array("set a 0 0 1\r\n1\r\n".utf8).withUnsafeBytes {
-            forwarder.submit(command, $0, to: 0, of: client, &responder)
+    /// The node cannot know yet which keys are backed up, so only a delete may remove such an item.
+    @Test func aNodeWithoutATableFailsItsWritesAndOwesTheirDeletes() throws {
+        let next = try Bench()
+        let before = next.table.topology
+        let after = try #require(try before.backingUp(adding: [Array("s:".utf8)], removing: []))
+        try next.install(after.reviewingBackups(after: before))
+        let keys = (0..<300).map { ($0 < 150 ? "s:" : "p:") + "\($0)" }
+            .filter { next.owner(of: $0) == 1 }
+        let (session, ended, page) = (keys[0], keys[1], keys[keys.count - 1])
+        bench.router = ClusterRouter(bench.host, id: Bench.member(0).id, bootID: 1)
+        bench.turn()
+        let client = bench.connect()
+        for text in ["set \(session) 0 0 1\r\nx", "delete \(ended)", "set \(page) 0 0 1\r\nx"] {
+            bench.forward(text + "\r\n", of: client, to: 0)
+            bench.turn()
+            #expect(bench.take(client) == "SERVER_ERROR no serve lease\r\n")
         }
-        let (retries, progress) = (
-            responder.waits.parked[.owner], responder.replies.progress(of: client)
-        )
-        #expect(retries.isEmpty && progress.hasReplies, "it has failed at once")
+        next.router.inherit(bench.router.owedDeletes, at: next.now)
+        next.turn()
+        let deletes = next.requests(1).map(\.text).filter { $0.hasPrefix("md ") }
+        #expect(deletes.sorted() == ["md \(page)\r\n", "md \(ended)\r\n"])
+        #expect(next.host.outages.count == 2)
     }
 
     @Test func aNodeThatHasLeftStillAnswersWhatItWasAsked() throws {

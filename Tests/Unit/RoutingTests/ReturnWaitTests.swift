@@ -11,7 +11,7 @@ import Testing
     private let own: String
 
     init() throws {
-        bench = try Bench(isSoft: true)
+        bench = try Bench()
         own = try bench.key(of: 0)
         bench.turn()
         bench.host.lease.end = bench.now.advanced(by: .milliseconds(10))

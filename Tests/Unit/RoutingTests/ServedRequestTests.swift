@@ -109,6 +109,8 @@ import Testing
         bench.pass(milliseconds: 2_000)
         bench.close(1)
         bench.close(2)
+        // The writes on one key are answered one after the other.
+        for _ in 0..<100 { bench.pass(milliseconds: 100) }
         let isIdle = bench.router.responder.replies.progress(of: client).isIdle
         #expect(isIdle, "every command has its answer")
     }

@@ -36,6 +36,7 @@ final class ShardBench: RouterHost, NearHost {
     var leases: ReadLeaseTable
     var progress = HandOffProgress()
     var outages = OutageLedger()
+    var machineClock = MachineClock(id: 0, origin: 0)
     var (loop, loops) = (0, 1)
     var now = Instant(nanoseconds: 5_000_000_000)
     var lease = ServeLease(end: Instant(nanoseconds: .max / 2), settled: .max, delivered: .max)

@@ -77,11 +77,13 @@ import Testing
         #expect(stored == "VA 3\r\nold\r\n")
     }
 
-    @Test func aWriteIsRefusedOnceTheLeaseHasEnded() {
+    @Test func aWriteIsNotStoredOnceTheLeaseHasEnded() {
         #expect(begin())
         bench.host.lease = ServeLease(end: bench.now, settled: .max, delivered: .max)
         bench.turn()
-        #expect(finish() == .refused && bench.deliver(client) == "SERVER_ERROR no serve lease\r\n")
+        #expect(finish() == .forwarded)
+        for _ in 0..<42 { bench.pass(milliseconds: 10) }
+        #expect(bench.deliver(client) == "NOT_STORED\r\n" && bench.host.outages.count == 1)
         #expect(stored == "VA 3\r\nold\r\n")
     }
 

@@ -74,11 +74,13 @@ import Testing
     @Test func aRetryFailsIfItsTableNeverComes() throws {
         let bench = try Bench()
         let client = bench.connect()
-        bench.forward("delete \(try bench.key(of: 1))\r\n", of: client, to: 1)
+        bench.forward("incr \(try bench.key(of: 1)) 1\r\n", of: client, to: 1)
         bench.refuse(1, try #require(bench.requests(1).first), epoch: 8)
-        bench.pass(milliseconds: 599)
+        bench.pass(milliseconds: 899)
         #expect(bench.take(client) == "" && bench.paused == [client])
         bench.pass(milliseconds: 1)
+        bench.refuse(1, try #require(bench.requests(1).last), epoch: 8)
+        bench.turn()
         #expect(bench.take(client) == "SERVER_ERROR owner unreachable\r\n" && bench.paused.isEmpty)
     }
 
@@ -95,7 +97,7 @@ import Testing
         #expect([due(), due(), due()] == [[3, 6], [4], [5]])
     }
 
-    @Test(arguments: [WaitReason.opening, .restart, .delete])
+    @Test(arguments: [WaitReason.opening, .restart, .lateAnswer])
     func aRetryWaitsForACommandThatIsParkedOtherwise(reason: WaitReason) {
         #expect(park(command(3, hash: 5, for: reason)))
         #expect(park(command(1, hash: 5)) && park(command(2, hash: 6)))

@@ -47,6 +47,16 @@ import Testing
         #expect(listed == cases.map { $0.dropFirst("    case ".count) } && listed.count > 10)
     }
 
+    @Test func onlyTheExecutorParksOrFailsAForwardedRequest() {
+        let files = Repository.files.filter { file in
+            file.path.hasPrefix("Sources/Core/Routing/")
+                && file.codeLines.contains {
+                    $0.contains("responder.park(") || $0.contains(".fail(")
+                }
+        }
+        #expect(files.map(\.path) == ["Sources/Core/Routing/Recovery/Forwarder+Recovery.swift"])
+    }
+
     @Test func typesAreSmall() {
         #expect(TypeSizes.violations(in: Repository.files) == [])
     }

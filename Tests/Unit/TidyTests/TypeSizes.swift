@@ -23,7 +23,7 @@ enum TypeSizes {
         "SWIM.SWIMInstance": 41,
         "Storage.Store": 34,
         "Storage.StoreStatistics": 22,
-        "kiln.ClusterOptions": 22,
+        "kiln.ClusterOptions": 21,
         "kiln.LoadOptions": 21,
     ]
 

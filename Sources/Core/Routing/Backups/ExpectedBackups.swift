@@ -1,14 +1,14 @@
 // A node starts with the table of its snapshot, which may be older than the list of backups.
 //
-// By that table, a read of a backed-up key would miss, and a write would get a soft answer whose
-// owed delete destroys the item. So these commands wait until the node has caught up.
+// By that table, a read of a backed-up key would miss, and a write would not wait for an owner.
+// So these commands wait until the node has caught up.
 import Placement
 import Primitives
 
-/// The prefixes that this process found in its log, and the time until which their keys wait.
+/// The prefixes that this process found in its log, and the time since which their keys wait.
 struct ExpectedBackups {
     var list = BackupList()
-    fileprivate var end: Instant?
+    fileprivate var firstWait: Instant?
     /// The time until which all keys wait, because a joining node is replaying the cluster's log.
     fileprivate var replayEnd = Instant.distantPast
 
@@ -31,10 +31,12 @@ extension ClusterRouter {
 
     /// Pauses a client briefly, or returns false if commands have waited as long as for an owner.
     @inline(never)
-    mutating func waitsForCurrentTable(_ connection: inout RoutedConnection) -> Bool {
-        let end = backups.expected.end ?? now.instant + Outage.limit
-        backups.expected.end = end
-        guard now.instant < end else { return false }
+    mutating func waitsForCurrentTable(isRead: Bool, _ connection: inout RoutedConnection) -> Bool {
+        let began = backups.expected.firstWait ?? now.instant
+        backups.expected.firstWait = began
+        guard now.instant < began + (isRead ? Timing.backedUpReadWait : Timing.longWriteWait) else {
+            return false
+        }
         let number = queue(of: &connection)
         responder.pause(number, for: .arcs, on: 0)
         return true

@@ -22,7 +22,7 @@ struct RepeatedWrites {
     /// Lists a write, or returns false if there are too many.
     mutating func add(_ write: RepeatedWrite, for request: PendingRequest) -> Bool {
         guard writes.count < Self.limit else { return false }
-        writes[Forwarder.Slot(request)] = (write, request.beganAt + Outage.limit * 2)
+        writes[Forwarder.Slot(request)] = (write, request.beganAt + Timing.longWriteWait * 2)
         return true
     }
 
@@ -32,9 +32,6 @@ struct RepeatedWrites {
 }
 
 extension Forwarder {
-    /// The unsent bytes on a link above which a write gets the ordinary deadline.
-    private static let shortBacklogBytes = 256 << 10
-
     /// Records a write of a backed-up key, and returns the latest time at which it may run.
     ///
     /// A write that is delayed for longer could replace what its client has written after a
@@ -44,12 +41,10 @@ extension Forwarder {
         backedUpWrite request: inout PendingRequest, _ text: UnsafeRawBufferPointer,
         over link: UnsafeMutablePointer<Link>, _ open: UnsafeMutablePointer<OpenLink>
     ) -> Instant {
-        var latest = request.deadline - PendingRequest.turnMargin
-        if request.verb != .delete, request.verb != .metaDelete,
-            link.pointee.output.unsent + text.count < Self.shortBacklogBytes
-        {
-            latest = min(latest, now + Outage.writeWait)
-        }
+        let isDeletion = request.verb == .delete || request.verb == .metaDelete
+        let latest =
+            isDeletion
+            ? request.deadline - Timing.turnMargin : shortDeadline(of: request, text, over: link)
         var write = RepeatedWrite(id: 0, epoch: 0)
         if request.isRepeat {
             // No node has held a key since epoch 0, so a write that is no longer listed is refused.
@@ -62,24 +57,22 @@ extension Forwarder {
                 deadline: open.pointee.clockDistance.reading(at: latest), request.hash)
         }
         var sending = SentLines.Sending(
-            epoch: epoch, steadyDeadline: faults.steadyTime + (request.deadline - now))
+            epoch: epoch, steadyEnd: faults.steadyTime + (request.deadline - now))
         if repeats.isEnabled, !request.isPart { sending.attempt = (write, latest) }
         request.line = link.pointee.lines.add(text, sending)
         return latest
     }
 
-    /// Parks a write that may have been executed, or returns false if it must fail.
-    mutating func repeatWrite(
-        _ request: PendingRequest, _ text: [UInt8], _ sending: SentLines.Sending,
-        failedOn link: Int, _ responder: inout Responder
-    ) -> Bool {
-        guard let (write, end) = sending.attempt,
+    /// Lists a write that may have run, and returns the time to repeat it; nil if it must fail.
+    mutating func prepareRepetition(of write: ParkedCommand, _ responder: borrowing Responder)
+        -> Instant?
+    {
+        let request = write.request
+        guard let (first, end) = write.sent?.sending.attempt,
             responder.replies.connections.find(request.connection)?.pointee.keys.isWrittenAgain(
                 request.hash, after: request.slot) == false,
-            repeats.add(write, for: request)
-        else { return false }
-        var request = request
-        request.fallback = .repetition
-        return keepForRetry(request, text, epoch: 0, failedOn: link, notBefore: end, &responder)
+            repeats.add(first, for: request)
+        else { return nil }
+        return end
     }
 }

@@ -17,7 +17,7 @@ struct LoopBackups {
     /// The share of a backup node's memory that it evicts before it asks for read items again.
     private static let refreshTurnover = 1.0 / 16
     /// The longest time after its first table for which a process withholds keys that it may load.
-    private static let loadingTime = Interval.seconds(5)
+    private static let loadingTime = Timing.backedUpReadWait
 
     /// The plan of the loop's table; nil unless the node has backups or is giving them up.
     private(set) var plan: BackupPlan?

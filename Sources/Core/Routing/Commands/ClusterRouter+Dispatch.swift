@@ -73,6 +73,7 @@ extension ClusterRouter {
         _ line: UnsafeRawBufferPointer?, _ region: (any MirroredRegion)?,
         _ fillMilliseconds: UInt32?, _ reply: inout ReplyBuffer
     ) -> Dispatch {
+        let previousRead = exchange(&connection.lastRead, with: command.hash)
         let (member, isToHolder): (Int, Bool)
         switch route {
         case .refused(let reason): return refuse(command, reason, &connection, &reply)
@@ -114,7 +115,10 @@ extension ClusterRouter {
                 ?? self.line.loneKey.line(of: command.key, command.hash, verb, exptime: exptime)
             forward(sent, text, to: member, of: queue, behind: &reply)
         } else {
-            translate(command, for: member, isToHolder: isToHolder, of: queue, behind: &reply)
+            if !command.isAnsweredByCopy { connection.lastRead = KeyHash(value: 0) }
+            translate(
+                command, for: member, isToHolder: isToHolder,
+                followsRead: previousRead == command.hash, of: queue, behind: &reply)
         }
         return .forwarded
     }
@@ -122,12 +126,13 @@ extension ClusterRouter {
     /// Turns a command into the text that is forwarded, or gathers one of a retrieval's keys.
     @inline(never)
     private mutating func translate(
-        _ command: KeyedCommand, for member: Int, isToHolder: Bool,
+        _ command: KeyedCommand, for member: Int, isToHolder: Bool, followsRead: Bool,
         of connection: ConnectionNumber, behind reply: inout ReplyBuffer
     ) {
         let key = command.key
         let hash = command.hash
         let isBackedUp = isBackedUp(command.key)
+        let isFill = followsRead && !isBackedUp && command.parsed.isAdd
         switch command.form {
         case .retrieval(let verb, let exptime, _):
             gather(
@@ -139,6 +144,7 @@ extension ClusterRouter {
             var sent = PeerCommand(received.command.pointee, hash, in: input.bytes)
             sent.isToHolder = isToHolder
             sent.isBackedUp = isBackedUp
+            sent.isFill = isFill
             forward(sent, received.text, to: member, of: connection, behind: &reply)
         case .binary(let received, let head):
             let verb = received.command.pointee.verb
@@ -152,6 +158,7 @@ extension ClusterRouter {
                 verb == .gets && !isText ? .metaMiss : ForwardFailure(received.command.pointee))
             sent.isToHolder = isToHolder
             sent.isBackedUp = isBackedUp
+            sent.isFill = isFill
             sent.mayFill = received.command.pointee.becomesMetaGet(isText: isText)
             forward(sent, text.unsafeBytes, to: member, of: connection, behind: &reply)
         }

@@ -56,7 +56,7 @@ extension ClusterRouter {
         guard let gate else { return .withheld }
         if !isPeer { noteGroup(of: key) }
         // Until an owed delete is done, the key's reads miss and its writes wait.
-        if !isPeer && outages.owes(hash) { return .unsettled }
+        if !isPeer && outages.owes(key, hash) { return .unsettled }
         let place = KeyPlace(ServeGate.verdict(gate, key.bytes, hash), isPeer: isPeer)
         guard precautions.contains(.backups) else { return place }
         // A miss would be wrong if the item is yet to be loaded.
@@ -279,12 +279,14 @@ extension ClusterRouter {
     ) -> HeldReply? {
         if case .retrieval(_, _, isPart: false) = command.form { reply.bytes.append(ReplyText.end) }
         let described = describe(command)
-        // A read is sent again if the backup node never confirms what it has shown.
-        let mayRepeat = !described.failure.isOfChange && !needs.changes.isEmpty
+        // If the backup node never confirms, a read is sent again, and a delete is owed.
+        let needsText =
+            !needs.changes.isEmpty
+            && (!described.failure.isOfChange || RequestKind(command.parsed) == .delete)
         return takeReply(
             to: described, from: start, isPart: command.isPart,
             response: command.head.map { AwaitedResponse($0, key: command.key) },
-            read: mayRepeat ? command.text : nil, of: connection, behind: &reply)
+            text: needsText ? command.text : [], of: connection, behind: &reply)
     }
 
     // MARK: Writes that wait for invalidation

@@ -200,8 +200,8 @@ extension ClusterRouter {
         let place = place(key, hash, isRead: false, isPeer: connection.isPeer)
         guard case .here(let notBefore) = place else {
             if !connection.isPeer { responder.tally.add(.tooLarge) }
-            // With soft answers, the deletion is owed if the key has no owner now.
-            guard replaces, !connection.isPeer, place.isElsewhere || forwarder.faults.answersSoftly,
+            // The deletion is owed if the key has no owner now.
+            guard replaces, !connection.isPeer,
                 case .member(let owner, _) = chooseRoute(
                     [command], key.bytes, hash, place, isAlone: false, of: connection.queue)
             else { return nil }

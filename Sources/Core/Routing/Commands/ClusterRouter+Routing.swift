@@ -46,7 +46,9 @@ extension ClusterRouter {
         case .paused: return nil
         case .withheld where waitsForFirstTable(&connection): return nil
         case .unsettled where !connection.isPeer && isExpectedAsBackedUp(key):
-            return waitsForCurrentTable(&connection) ? nil : .refused(.withheld)
+            let isRead = !ForwardFailure(command.pointee).isOfChange
+            if waitsForCurrentTable(isRead: isRead, &connection) { return nil }
+            if isRead { return .refused(.withheld) }
         default: break
         }
         if outages.returnWait.isActive, waitsForReturn(key, hash, &connection) { return nil }
@@ -75,7 +77,7 @@ extension ClusterRouter {
 
     /// Pauses a client briefly and returns true if this node has just started and has no table.
     ///
-    /// The table says whether the key is backed up, and whether a write may get a soft answer.
+    /// The table says where the key is, and whether it is backed up.
     @inline(never)
     private mutating func waitsForFirstTable(_ connection: inout RoutedConnection) -> Bool {
         guard gate == nil, !connection.isPeer, forwarder.faults.isStarting(at: now.instant) else {
@@ -107,7 +109,7 @@ extension ClusterRouter {
         _ command: UnsafePointer<Command>, _ key: RawSpan, _ hash: KeyHash, _ place: KeyPlace,
         isAlone: Bool, of connection: ConnectionNumber?
     ) -> KeyRoute {
-        guard let gate else { return .refused(place.refusal) }
+        guard let gate else { return routeWithoutTable(command, place, of: connection) }
         if place.isElsewhere, command.pointee.isAnsweredByCopy,
             let held = copies.heldKey(key, hash, place, gate),
             routed.isCalm(Int(held.owner)) || !forwarder.links.isHeld(at: Int(held.owner))
@@ -141,10 +143,21 @@ extension ClusterRouter {
         }
         // A write waits until this node may serve its key, whereas a read misses at once.
         guard isChange else { return .refused(place.refusal) }
-        if place == .withheld, forwarder.faults.admits(command.pointee, at: now.instant) {
-            return .member(own, isToHolder: false)
-        }
-        return place == .unsettled ? .member(own, isToHolder: false) : .refused(place.refusal)
+        let waits =
+            place == .unsettled || place == .withheld && RequestKind(command.pointee) != .read
+        return waits ? .member(own, isToHolder: false) : .refused(place.refusal)
+    }
+
+    /// Returns the route of a command on a node that has no table, where a write may owe a delete.
+    @inline(never)
+    private func routeWithoutTable(
+        _ command: UnsafePointer<Command>, _ place: KeyPlace, of connection: ConnectionNumber?
+    ) -> KeyRoute {
+        let isRetrieval = command.pointee.verb == .gat || command.pointee.verb == .gats
+        guard !responder.replies.isPeer(connection), !isRetrieval,
+            RequestKind(command.pointee) != .read
+        else { return .refused(place.refusal) }
+        return .member(0, isToHolder: false)
     }
 
     /// Pauses a connection and returns false if its link is backlogged or the read window is full.

@@ -16,6 +16,8 @@ public struct RoutedConnection: Sendable {
     public internal(set) var queue: ConnectionNumber?
     /// The time at which the event loop last received bytes from the connection.
     public var lastInput = Instant(nanoseconds: .max / 2)
+    /// The key of the last command that this node did not serve itself, if that was a read.
+    var lastRead = KeyHash(value: 0)
 
     /// Creates the handle of a new connection, which the event loop identifies by `client`.
     public init(_ client: UInt, isPeer: Bool = false, takesPartialReplies: Bool = false) {

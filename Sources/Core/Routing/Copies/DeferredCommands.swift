@@ -179,8 +179,13 @@ struct DeferredCommands: ~Copyable {
         _ result: DeferredResult, _ forwarder: inout Forwarder, _ responder: inout Responder
     ) -> DeferredReply? {
         guard let reply = replies.removeValue(forKey: result.ticket) else { return nil }
-        // Drop the reply if the connection has closed in the meantime.
-        guard let queue = responder.replies.connections.find(reply.connection) else { return reply }
+        guard let queue = responder.replies.connections.find(reply.connection) else {
+            // The reply is dropped, but a client's write that has failed may owe a delete.
+            if reply.request == nil, result.reply == nil || result.isUnconfirmed {
+                recover(reply, result, &forwarder, &responder)
+            }
+            return reply
+        }
         queue.pointee.deferred.removeAll { $0.ticket == result.ticket }
         for earlier in queue.pointee.deferred
         where result.reply != nil && earlier.ticket < result.ticket
@@ -212,23 +217,26 @@ struct DeferredCommands: ~Copyable {
         _ responder: inout Responder
     ) {
         queue.pointee[echoOf: reply.slot] = reply.command.echo
-        let request = PendingRequest(
-            reply.command, of: reply.connection, slot: reply.slot, isPart: reply.isPart,
-            isUnordered: false, at: forwarder.now)
-        guard !result.isUnconfirmed else { return responder.answerFailure(request, isKnown: false) }
-        if let text = result.text(isWhole: !reply.isPart) {
-            guard !responder.hasOvertaken(request) else {
-                return responder.answerFailure(request, isKnown: !request.failure.isOfChange)
-            }
-            let shown = reply.command.failure == .silent ? [] : text
-            return responder.replies.complete(reply.slot, of: reply.connection, with: shown)
-        }
-        if !reply.isPart && !reply.isOvertaken {
-            // Another node may own the key by now, so retry the command like a forwarded one.
+        guard let text = result.text(isWhole: !reply.isPart) else {
             queue.pointee.setReserved(reply.slot, false)
-            if forwarder.keepForRetry(request, result.command, epoch: 0, &responder) { return }
+            return recover(reply, result, &forwarder, &responder)
         }
-        responder.answerFailure(request, isKnown: true)
+        guard !responder.withholdIfOvertaking(reply.pending(at: forwarder.now)) else { return }
+        let shown = reply.command.failure == .silent ? [] : text
+        responder.replies.complete(reply.slot, of: reply.connection, with: shown)
+    }
+
+    /// Treats a command that has not run, or is not confirmed, like a forwarded one.
+    ///
+    /// Another node may own its key by now.
+    private func recover(
+        _ reply: DeferredReply, _ result: DeferredResult, _ forwarder: inout Forwarder,
+        _ responder: inout Responder
+    ) {
+        let cause: Recovery.Cause =
+            result.isUnconfirmed
+            ? .unanswered : reply.isOvertaken ? .overtaken : reply.isPart ? .cannotWait : .moving
+        forwarder.recover(reply.pending(at: forwarder.now), result.command, from: cause, &responder)
     }
 
     // MARK: Invalidations

@@ -1,5 +1,6 @@
 // The replies of commands that wait for their key's copies to be invalidated.
 internal import DataPlane
+internal import Primitives
 
 /// The destination of the reply to a command that is queued in a shard.
 struct DeferredReply: Sendable {
@@ -14,6 +15,12 @@ struct DeferredReply: Sendable {
     var slot = 0
     /// True once a later command on the same connection and key has run ahead of this one.
     var isOvertaken = false
+
+    /// Returns a client's command as a request that begins now.
+    func pending(at now: Instant) -> PendingRequest {
+        PendingRequest(
+            command, of: connection, slot: slot, isPart: isPart, isUnordered: false, at: now)
+    }
 }
 
 /// The result of a command that had to wait for its key's copies to be invalidated.

@@ -72,10 +72,11 @@ public enum ForwardFailure: UInt8, Sendable {
     ///
     /// - Parameters:
     ///   - isKnown: True if the command is known not to have been executed.
+    ///   - isWithheld: True if the reason is that this node has no serve lease.
     ///   - echo: The key and opaque flags that a meta get asked for, which clients use to match
     ///     replies to requests.
     /// - Returns: The reply, which may be empty.
-    func reply(isKnown: Bool, repeating echo: [UInt8]? = nil) -> [UInt8] {
+    func reply(isKnown: Bool, isWithheld: Bool = false, repeating echo: [UInt8]? = nil) -> [UInt8] {
         func line(_ start: String, _ end: String) -> [UInt8] {
             Array(start.utf8) + (echo ?? []) + Array(end.utf8)
         }
@@ -85,6 +86,7 @@ public enum ForwardFailure: UInt8, Sendable {
         case .metaMiss: return line("EN", "\r\n")
         case .filling: return line("HD", " Z\r\n")
         case .fillingValue: return line("VA 0", " Z\r\n\r\n")
+        case .error where isKnown && isWithheld: return Array(Self.withheld.description.utf8)
         case .error:
             return Array(
                 "SERVER_ERROR \(isKnown ? "owner unreachable" : "outcome unknown")\r\n".utf8)

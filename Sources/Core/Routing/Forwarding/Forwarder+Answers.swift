@@ -1,4 +1,4 @@
-// Matches replies from other nodes to their requests, and decides whether to retry a refused one.
+// Matches replies from other nodes to their requests, and finds the cause of a refusal.
 internal import MemcacheProtocol
 internal import Placement
 internal import Primitives
@@ -25,7 +25,7 @@ extension Forwarder {
         at heardAt: Instant, _ responder: inout Responder
     ) throws(PeerFrameError) -> PendingRequest? {
         guard frame.kind == .reply || frame.kind == .notExecuted,
-            let open = links[link]?.pointee.state.open
+            let over = links[link], let open = over.pointee.state.open
         else { throw .unasked }
         guard let request = open.pointee.takeAnswered(by: frame, heardAt: heardAt) else {
             if frame.identifier == LinkWatch.probeNumber {
@@ -33,24 +33,19 @@ extension Forwarder {
             }
             return nil
         }
-        // A late write whose client has left is not retried, so its key must be deleted.
-        if frame.kind == .notExecuted,
-            payload.first == ServeGate.Refusal.unconfirmed.rawValue
-                || isReturnedLate(payload, over: link)
-                    && responder.replies.client(of: request.connection) == nil
-        {
-            if let link = links[link] { lose(request, on: link, &responder) }
-            return nil
-        }
-        if request.line != PendingRequest.noLine,
-            request.isToBackup && repeatMiss(request, frame, payload, link, &responder)
-                || endWrite(request, frame, payload, link, &responder)
-        {
+        if request.line == PendingRequest.owedDelete {
+            if frame.kind == .reply { over.pointee.outage = nil }
+            endDelivery(request.slot, as: Delivery(frame, payload), &responder)
             return nil
         }
         guard frame.kind == .reply else {
-            handleRefusal(request, payload, frame.epoch, link, &responder)
+            handleRefusal(request, payload, frame.epoch, over, &responder)
             return nil
+        }
+        if request.line != PendingRequest.noLine {
+            if request.isToBackup, repeatMiss(request, payload, over, &responder) { return nil }
+            over.pointee.lines.release(request.line)
+            if request.failure.isOfChange { over.pointee.outage = nil }
         }
         responder.effects.append(.finished(FinishedRequest(request, .answered, at: heardAt)))
         guard request.mayFill else {
@@ -64,88 +59,78 @@ extension Forwarder {
 
     // MARK: Refused requests
 
-    /// Retries or fails a refused request; the payload is the reason followed by the original
-    /// request.
+    /// Recovers a refused request; the payload is the reason followed by the original request.
+    @inline(never)
     private mutating func handleRefusal(
         _ request: PendingRequest, _ payload: UnsafeRawBufferPointer, _ epoch: UInt64,
-        _ link: Int, _ responder: inout Responder
+        _ link: UnsafeMutablePointer<Link>, _ responder: inout Responder
     ) {
-        if payload.first == ServeGate.Refusal.tooLarge.rawValue {
-            let details = UnsafeRawBufferPointer(rebasing: payload.dropFirst())
-            return postpone(refused: request, details, &responder)
+        let reason = payload.first.flatMap { ServeGate.Refusal(rawValue: $0) }
+        guard reason != .unconfirmed else { return recover(lost: request, on: link, &responder) }
+        let line = request.line < 0 ? [] : link.pointee.lines.take(request.line).line
+        let returned = UnsafeRawBufferPointer(rebasing: payload.dropFirst())
+        guard reason != .tooLarge else { return postpone(refused: request, returned, &responder) }
+        if request.isToHolder {
+            refusals.note(request.hash.value, by: link.pointee.member.id, at: now)
         }
-        if request.isToHolder, let holder = links[link]?.pointee.member.id {
-            refusals.note(request.hash.value, by: holder, at: now)
-        }
-        guard request.readCount > 1 else {
-            if !retry(request, payload, epoch, link, &responder) {
-                responder.fail(request, isKnown: true)
-            }
-            return
-        }
-        // The request batched several reads in one frame, so split it and retry each read.
-        var rest = payload.dropFirst()
-        for number in 0..<Int(request.readCount) {
-            let line = rest.prefix { $0 != UInt8(ascii: "\n") }
-            rest = rest.dropFirst(line.count + 1)
-            var text = Array(payload.prefix(1))
-            text += line
-            text.append(UInt8(ascii: "\n"))
-            var single = request.single(number, request.hash)
-            if let key = parser.key(of: Array(text.dropFirst())) {
-                single = request.single(number, KeyHash(of: key.span.bytes))
-                if single.keyBits & request.keyBits != 0,
-                    text.withUnsafeBytes({ retry(single, $0, epoch, link, &responder) })
-                {
-                    continue
-                }
-            }
-            responder.fail(single, isKnown: true)
+        for (single, text) in split(request, returned) {
+            // The text comes from the peer, so check that it still has the original key.
+            let isWhole =
+                single.isPart && !single.isBackedUp && !single.failure.isOfChange
+                ? !text.isEmpty
+                : parser.hash(ofKeyIn: text) == single.hash && single.keyBits & request.keyBits != 0
+            var cause = cause(of: reason, single, over: link, responder)
+            if !isWhole, cause != .overtaken { cause = .cannotWait }
+            // An owner that only waits for its predecessor starts no outage for a backed-up key.
+            let isOutage =
+                reason != .moved && cause != .late && !(cause == .moving && single.isBackedUp)
+            recover(
+                single, isWhole ? text : line, from: cause,
+                on: isOutage ? link.pointee.number : nil,
+                epoch: reason == .moved ? epoch : 0, &responder)
         }
     }
 
-    /// Queues a refused request for a retry, or returns false if it must fail.
-    private mutating func retry(
-        _ request: PendingRequest, _ payload: UnsafeRawBufferPointer, _ epoch: UInt64,
-        _ link: Int, _ responder: inout Responder
-    ) -> Bool {
-        guard let reason = payload.first.flatMap({ ServeGate.Refusal(rawValue: $0) }),
-            payload.count > 1, let queue = responder.replies.connections.find(request.connection)
-        else { return false }
-        let isPassing = reason == .moved || reason == .unsettled
-        if request.waitsForOwner(faults) {
-            let text = Array(payload.dropFirst())
-            guard reason != .overtaken, reason != .inDoubt,
-                parser.hash(ofKeyIn: text) == request.hash
-            else {
-                return false
-            }
-
-            // An owner that only lacks a table is not lost, and a new backup may be partial.
-            let isLost = !isPassing && reason != .behind
-            let epoch = reason == .moved ? epoch : 0
-            let failed = isLost ? link : nil
-            return request.failure.isOfChange
-                ? keepForRetry(request, text, epoch: epoch, failedOn: failed, &responder)
-                : repeatRead(request, text, epoch: epoch, failedOn: failed, &responder)
+    /// Returns each of the reads that a request has batched, or else the request, with its text.
+    private func split(_ request: PendingRequest, _ text: UnsafeRawBufferPointer)
+        -> [(PendingRequest, [UInt8])]
+    {
+        guard request.readCount > 1 else { return [(request, Array(text))] }
+        var rest = text
+        return (0..<Int(request.readCount)).map { number in
+            let line = Array(rest.firstLine)
+            rest = UnsafeRawBufferPointer(rebasing: rest[line.count...])
+            return (request.single(number, parser.hash(ofKeyIn: line) ?? request.hash), line)
         }
-        let isLate = isReturnedLate(payload, over: link)
-        guard isPassing || isLate else { return false }
-        // Do not retry a read if a later command may have overtaken it, because the read could then
-        // see that command's write. This can happen if the read went to a holder and the later
-        // command went to the owner.
-        let isFollowed =
-            links[link]?.pointee.state.open?.pointee.hasBeside(request) == true
+    }
+
+    private func cause(
+        of reason: ServeGate.Refusal?, _ request: PendingRequest,
+        over link: UnsafeMutablePointer<Link>, _ responder: borrowing Responder
+    ) -> Recovery.Cause {
+        guard let reason, reason != .overtaken, reason != .inDoubt,
+            request.failure.isOfChange || !isFollowed(request, over: link, responder)
+        else { return .overtaken }
+        if reason == .expired, link.pointee.health.isExcused { return .late }
+        // An owner that only lacks a table is not lost, and a new backup may be partial.
+        let isPassing =
+            reason == .moved || reason == .unsettled || reason == .behind && request.isBackedUp
+        return isPassing ? .moving : .unreachable
+    }
+
+    /// Returns true if a read that is sent again could see the write of a later command.
+    ///
+    /// This can happen if the read went to a holder and the later command went to the owner.
+    private func isFollowed(
+        _ read: PendingRequest, over link: UnsafeMutablePointer<Link>,
+        _ responder: borrowing Responder
+    ) -> Bool {
+        guard !read.isBackedUp else { return responder.isWritten(after: read) }
+        return link.pointee.state.open?.pointee.hasBeside(read) == true
             || responder.waits.parked[.restart].contains {
-                $0.link == link && $0.request.mayConflict(request)
+                $0.link == link.pointee.number && $0.request.mayConflict(read)
             }
-            || queue.pointee.keys.isFollowed(request.hash)
-        guard request.failure.isOfChange || !isFollowed else { return false }
-        // The retry uses the command text that the peer sent back, so verify that the text still
-        // has the original key.
-        let text = Array(payload.dropFirst())
-        guard request.isPart || parser.hash(ofKeyIn: text) == request.hash else { return false }
-        return keepForRetry(
-            request, text, epoch: reason == .moved ? epoch : 0, isLate: isLate, &responder)
+            || responder.replies.connections.find(read.connection)?.pointee.keys.isFollowed(
+                read.hash) == true
     }
 }

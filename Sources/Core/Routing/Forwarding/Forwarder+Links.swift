@@ -25,16 +25,20 @@ extension Forwarder {
         opened.pointee.detour.open(isTunnel: isTunnel, at: now)
         // The peer may be a new process with a different clock, so reset the clock offset.
         opened.pointee.state.open(ClockOffset(clock, at: heardAt))
+        opened.pointee.health.apply(.opened)
         links.activate(opened)
         wake(.opening, on: link, &responder)
     }
 
-    /// Fails all requests on a link that broke or could not be opened.
+    /// Recovers all requests on a link that broke or could not be opened.
     public mutating func closed(_ link: Int, _ responder: inout Responder) {
         guard let closed = links[link] else { return }
         links.activate(closed)
         closed.pointee.askingGuests = []
-        for request in closed.pointee.state.close() { lose(request, on: closed, &responder) }
+        closed.pointee.health.apply(.closed)
+        for request in closed.pointee.state.close() {
+            recover(lost: request, on: closed, &responder)
+        }
         wake(.opening, on: link, &responder)
         resumeBlocked(on: link, &responder)
     }
@@ -91,7 +95,7 @@ extension Forwarder {
 
     // MARK: Timeouts
 
-    /// Fails the requests on a link that have timed out.
+    /// Recovers the requests on a link that have timed out.
     ///
     /// - Parameters:
     ///   - link: The link to check; the caller checks each active link once per iteration.
@@ -101,34 +105,29 @@ extension Forwarder {
         guard let looked = links[link] else { return }
         if looked.pointee.hold != nil { reviewHold(of: link, &responder) }
         if let open = looked.pointee.state.open {
-            if open.pointee.inFlight > 0, !open.pointee.watch.isExcused,
+            if open.pointee.inFlight > 0, !looked.pointee.health.isExcused,
                 faults.hasBackups || open.pointee.mayHaveExpired(at: now)
             {
                 loseExpired(on: link, looked, open, isReceiving, &responder)
             }
-            if faults.isWatchful || open.pointee.watch.isUnsettled {
-                watch(looked, open, &responder)
-            }
+            watch(looked, open, &responder)
             if !looked.pointee.askingGuests.isEmpty, !open.pointee.watch.isDoubted {
                 answerGuests(about: looked, &responder)
             }
-            if open.pointee.isStalled && open.pointee.inFlight == 0 {
+            if looked.pointee.health.isStalled && open.pointee.inFlight == 0 {
                 responder.effects.append(.hangUp(link: link))
             } else {
                 open.pointee.askForTimeIfDue(
                     at: now, epoch: epoch, output: &looked.pointee.output.bytes)
             }
         }
-        if asGuest != nil,
-            looked.pointee.detour.isActive
-                || looked.pointee.state.open?.pointee.watch.isSilent != false
-        {
+        if asGuest != nil, looked.pointee.detour.isActive || !looked.pointee.isHeard {
             reviewDetour(looked, &responder)
         }
         if looked.pointee.isRetiring { removeIfRetired(link, &responder) }
     }
 
-    /// Fails the expired requests of a link, which then counts as stalled and takes no new ones.
+    /// Recovers the expired requests of a link, which then counts as stalled and takes no new ones.
     @inline(never)
     private mutating func loseExpired(
         on number: Int, _ link: UnsafeMutablePointer<Link>, _ open: UnsafeMutablePointer<OpenLink>,
@@ -136,15 +135,16 @@ extension Forwarder {
     ) {
         // An owner that answers probes may be holding its replies for a silent backup node. One
         // that the table no longer lists has lost its keys, and will get no confirmation.
-        let mayHold = faults.hasBackups && open.pointee.isAnswering && !link.pointee.isRetiring
+        let mayHold =
+            faults.hasBackups && link.pointee.health.isAnswering && !link.pointee.isRetiring
         let extra = mayHold ? WaitReason.backup.timeout : nil
         if mayHold { faults.hasSlowReplies = true }
         while let late = open.pointee.takeExpired(at: now, extendedBy: extra) {
-            lose(late, on: link, &responder)
+            recover(lost: late, on: link, &responder)
             // The link is not stalled if it is busy receiving a large reply.
             if isReceiving { continue }
-            if !open.pointee.isStalled { responder.effects.append(.suspect(link: number)) }
-            open.pointee.isStalled = true
+            if !link.pointee.health.isStalled { responder.effects.append(.suspect(link: number)) }
+            link.pointee.health.apply(.timedOut)
         }
     }
 

@@ -3,7 +3,7 @@
 //
 //     submit       reserves the reply slot, and creates the request
 //     assign       picks the link to a member
-//     offer        lets the link take the request, or else parks or fails it
+//     offer        lets the link take the request, or else passes it to `recover`
 //     issue        sets the deadline, and keeps the text if it may be needed again
 //     appendFrame  writes the frame to the link's buffer
 internal import MemcacheProtocol
@@ -49,8 +49,8 @@ extension Forwarder {
         } else if request.isUnordered, queue.pointee.byteCount >= ReplyQueue.byteLimit {
             postpone(
                 request, Array(text), bytes: request.readKeys * ReplyQueue.byteLimit, &responder)
-        } else if !keepForRetry(request, Array(text), epoch: 0, &responder) {
-            return responder.fail(request, isKnown: true)
+        } else if !recover(request, Array(text), from: .moving, &responder) {
+            return
         }
         pauseIfNeeded(queue, after: request, &responder)
     }
@@ -63,10 +63,11 @@ extension Forwarder {
         queue.pointee[echoOf: read.slot] = read.classic == nil ? parser.echo(of: read.text) : nil
         let request = PendingRequest(
             read.command, of: connection, slot: read.slot, isUnordered: false, at: now)
-        guard let link = findLink(toOwnerOf: read.key.span.bytes, &responder.effects) else {
-            return responder.fail(request, isKnown: true)
-        }
         queue.pointee.setReserved(read.slot, false)
+        guard let link = findLink(toOwnerOf: read.key.span.bytes, &responder.effects) else {
+            recover(request, from: .cannotWait, &responder)
+            return
+        }
         read.text.withUnsafeBytes { _ = offer(request, $0, to: link, &responder) }
     }
 
@@ -121,44 +122,16 @@ extension Forwarder {
 
     // MARK: Frames
 
-    /// Issues a request if its link takes it, or parks it until the link opens.
-    ///
-    /// If neither is possible and the request cannot wait for an owner, this fails the request and
-    /// returns false.
+    /// Issues a request if its link takes it, and returns false if it has been answered instead.
     mutating func offer(
         _ request: PendingRequest, _ text: UnsafeRawBufferPointer, to number: Int,
         _ responder: inout Responder
     ) -> Bool {
-        if let link = links[number] {
-            if link.pointee.takesRequests,
-                let open = link.pointee.state.open
-            {
-                issue(request, text, over: link, open, allowance: responder.allowance(for: request))
-                return true
-            }
-            if park(request, text, on: number, &responder) { return true }
-        }
-        return holdOrFail(request, text, failedOn: number, &responder)
-    }
-
-    /// Parks a request if its link is held or opening for the first time, or else returns false.
-    @inline(never)
-    private mutating func park(
-        _ request: PendingRequest, _ text: UnsafeRawBufferPointer, on number: Int,
-        _ responder: inout Responder
-    ) -> Bool {
-        guard let link = links[number], case let isHeld = link.pointee.hold != nil,
-            isHeld || link.pointee.state.isOpening && !link.pointee.isSuspect
-        else { return false }
-        var command = ParkedCommand(request, Array(text), for: isHeld ? .restart : .opening)
-        command.link = number
-        if !isHeld {
-            // With soft answers, a request waits only as long as for an owner.
-            command.end =
-                faults.answersSoftly
-                ? request.deadline - PendingRequest.timeout + Outage.writeWait : request.deadline
-        }
-        return responder.park(command)
+        guard let link = links[number], link.pointee.takesRequests,
+            let open = link.pointee.state.open
+        else { return recover(request, text, notTakenBy: number, &responder) }
+        issue(request, text, over: link, open, allowance: responder.allowance(for: request))
+        return true
     }
 
     /// Puts a request in flight on an open link, and keeps its text if it may be needed again.
@@ -168,15 +141,17 @@ extension Forwarder {
         allowance: UInt64 = 0
     ) {
         var request = request
-        var latest = request.deadline - PendingRequest.turnMargin
+        var latest = request.deadline - Timing.turnMargin
         if request.isBackedUp, request.failure.isOfChange {
             latest = prepare(backedUpWrite: &request, text, over: link, open)
-        } else if (request.failure.mayBeSoft || request.isBackedUp)
+        } else if (request.failure.isOfWrite || request.isBackedUp)
             && request.line == PendingRequest.noLine
         {
-            let deadline = faults.steadyTime + (request.deadline - now)
+            // A fill is answered once it can no longer run, which must be before clients time out.
+            if request.isFill { latest = shortDeadline(of: request, text, over: link) }
+            let end = faults.steadyTime + (latest + Timing.turnMargin - now)
             request.line = link.pointee.lines.add(
-                text, SentLines.Sending(epoch: epoch, steadyDeadline: deadline))
+                text, SentLines.Sending(epoch: epoch, steadyEnd: end))
         }
         links.activate(link)
         let isLarge = text.count >= SendBuffer.largeBytes
@@ -184,6 +159,18 @@ extension Forwarder {
             request, text, isLarge: isLarge, by: latest, allowance: allowance, over: open,
             &link.pointee.output.bytes)
         if isLarge { link.pointee.output.append(large: text) }
+    }
+
+    /// Returns the latest time at which a write may run if its sender may give it up early.
+    ///
+    /// A write that is large, or behind a backlog, needs the ordinary time.
+    func shortDeadline(
+        of write: PendingRequest, _ text: UnsafeRawBufferPointer,
+        over link: UnsafeMutablePointer<Link>
+    ) -> Instant {
+        let latest = write.deadline - Timing.turnMargin
+        let isShort = link.pointee.output.unsent + text.count < OpenLink.shortOutput
+        return isShort ? min(latest, now + Timing.shortDeadline) : latest
     }
 
     /// Appends a request's frame, but only its header if `text` is large.

@@ -1,4 +1,4 @@
-// Parks the requests that were refused during a routing table change, and sends them again.
+// Sends parked requests again, in the order of their commands.
 //
 // A refusal includes the request's text, so the forwarding node need not keep it. Retries cover two
 // cases: the forwarding node's table is out of date, or the new owner must wait until the previous
@@ -12,47 +12,6 @@ internal import Placement
 internal import Primitives
 
 extension Forwarder {
-    /// Parks a request for a retry, or returns false if it cannot be retried.
-    ///
-    /// `link` leads to an owner that does not execute writes now, for which only a write with a
-    /// soft answer waits. `isWhole` is false if `text` lacks the write's value. `isLate` is
-    /// true if the request has expired in an interruption, which does not count as a wait.
-    mutating func keepForRetry(
-        _ request: PendingRequest, _ text: [UInt8], epoch: UInt64, failedOn link: Int? = nil,
-        isWhole: Bool = true, isLate: Bool = false, notBefore: Instant = .distantPast,
-        _ responder: inout Responder
-    ) -> Bool {
-        // Refuse the retry if there is no routing table, because it would never be sent.
-        guard table != nil, responder.replies.client(of: request.connection) != nil else {
-            return false
-        }
-        var request = request
-        if request.attempts < .max { request.attempts += 1 }
-        request.isUnordered = false
-        request.line = PendingRequest.noLine
-        // If the key has moved, make the first retry immediately. Back off after that, because the
-        // nodes' routing tables may differ for a while.
-        let isFirst = isLate || epoch > 0 && request.attempts == 1
-        if isLate, now < request.beganAt + Outage.limit { request.postponeDeadline(from: now) }
-        var retry = ParkedCommand(request, text, for: .owner)
-        retry.due = max(notBefore, isFirst ? now : nextSending(of: request))
-        retry.epoch = epoch
-        let failed = link.flatMap { links[$0] }
-        if let failed { links.activate(failed) }
-        if request.waitsForOwner(faults) {
-            guard isWhole, prepareWait(&retry, failedOn: failed) else { return false }
-        } else if !faults.soften(
-            &retry, isWhole: isWhole, since: isLate ? now : request.beganAt, failed, parser, at: now
-        ) {
-            guard link == nil else { return false }
-            retry.end = min(retry.end, request.lastSending)
-        }
-        if !responder.waits.parked.hasRoom(for: retry) && retry.answer?.early != nil {
-            retry.giveUp(at: now)
-        }
-        return now < retry.end && responder.park(retry)
-    }
-
     /// Removes and returns the retries that are due and would overtake nothing.
     func takeDueRetries(_ responder: inout Responder) -> [ParkedCommand] {
         let marks = responder.waits.parked[.owner].map {
@@ -61,16 +20,31 @@ extension Forwarder {
         return responder.waits.parked.take(.owner, marked: marks)
     }
 
+    /// Returns true if sending a parked request could overtake a command on the same key.
+    func wouldOvertake(_ request: PendingRequest, _ responder: borrowing Responder) -> Bool {
+        // Most connections have no other pending command.
+        guard let queue = responder.replies.connections.find(request.connection),
+            queue.pointee.waitingCount > 1
+        else { return false }
+        return queue.pointee.deferred.contains { $0.hash == request.hash }
+            || responder.waits.parked.contains {
+                $0.reason == .owner ? request.follows($0.request) : $0.request.mayConflict(request)
+            }
+            || links.places.contains { $0?.pointee.state.open?.pointee.hasBeside(request) ?? false }
+    }
+
     /// Resends a request to its key's current owner.
     mutating func resend(_ retry: ParkedCommand, _ responder: inout Responder) {
-        guard responder.replies.connections.find(retry.request.connection) != nil else { return }
         var request = retry.request
         let backup = request.isToBackup ? backup(ofKeyIn: retry.text) : nil
         if request.isToBackup && backup == nil { request.fallback = .none }
-        guard responder.isWanted(retry), let key = parser.key(of: retry.text),
+        guard let key = parser.key(of: retry.text),
             let link = backup.map({ findLink(to: $0.node, &responder.effects) })
                 ?? findLink(toOwnerOf: key.span.bytes, &responder.effects)
-        else { return responder.fail(retry.request, isKnown: true) }
+        else {
+            recover(request, retry.text, from: .cannotWait, &responder)
+            return
+        }
         if now >= request.lastSending { request.postponeDeadline(from: now) }
         retry.text.withUnsafeBytes { _ = offer(request, $0, to: link, &responder) }
     }
@@ -82,7 +56,7 @@ extension Forwarder {
     }
 
     /// Returns the link to the member with this index, which may be this node.
-    private mutating func findLink(to member: Int, _ effects: inout [RouterEffect]) -> Int? {
+    mutating func findLink(to member: Int, _ effects: inout [RouterEffect]) -> Int? {
         guard let table, let own = table.ownIndex, own == member else {
             return links.number(at: member)
         }

@@ -2,8 +2,8 @@
 //
 //     client ─▶ submit ──▶ a slot in the connection's reply queue ─▶ a frame to the key's owner
 //     owner  ─▶ receive ─▶ a reply: fills the slot, and is sent after all earlier replies
-//                      └─▶ a refusal: the request is resent to the owner in the next table
-//     time   ─▶ tick ────▶ no reply within a second: the outcome is unknown; nothing is resent
+//                      └─▶ a refusal ──────────────┬─▶ recover: `Recovery` decides
+//     time   ─▶ tick ────▶ no reply within a second ┘
 //
 // The reply queues belong to the `Responder`, which the functions here take as an argument.
 //
@@ -11,7 +11,7 @@
 // simulator verifies that nodes execute nothing twice or out of order.
 //
 // 1. A connection's replies are sent in command order, each exactly once.
-// 2. A request is resent only if a node has reported that it did not execute it.
+// 2. A request is resent only if it has not been executed, or if its key is backed up.
 // 3. A reply is matched to its request by number, and numbers are never reused.
 // 4. A write and the later commands on the same key are executed in order.
 // 5. Every awaited reply eventually arrives or fails, and every paused connection resumes.
@@ -34,6 +34,7 @@ public struct Forwarder: ~Copyable {
     var answers: [CoherenceMessage] = []
     /// The state that decides whether a write without an owner waits or fails.
     var faults = FaultState()
+    var deletes: OwedDeletes
     /// The writes of backed-up keys that are being repeated.
     var repeats = RepeatedWrites()
     /// The holders that recently refused a read because they had no copy.
@@ -51,7 +52,8 @@ public struct Forwarder: ~Copyable {
     /// The number of first attempts and retries sent since the last ``takeSentCounts()``.
     var sentCounts = (first: 0, again: 0)
 
-    init(of id: NodeID, bootID: UInt64, parser: RequestParser = RequestParser()) {
+    init(_ host: any RouterHost, id: NodeID, bootID: UInt64, parser: RequestParser) {
+        deletes = OwedDeletes(host)
         self.id = id
         self.bootID = bootID
         self.parser = parser.forNodes
@@ -78,7 +80,7 @@ public struct Forwarder: ~Copyable {
             links[number]?.pointee.isRetiring = true
             removeIfRetired(number, &responder)
         }
-        faults.install(table, isGuest: asGuest != nil)
+        faults.install(table)
         repeats.isEnabled = table.topology.hasBackupRoles
         self.table = table
         epoch = table.epoch

@@ -98,9 +98,10 @@ struct Link: ~Copyable {
     /// True if connections are paused until this link is less busy.
     var hasBlocked = false
     var state = LinkState()
+    var health = LinkHealth.opening
     /// The period in which the peer has executed no writes, if one has had to wait.
     var outage: Outage?
-    /// The command lines of the writes in flight, kept only in a cluster with soft answers.
+    /// The command lines of the writes in flight.
     var lines = SentLines()
     /// The state of the peer's restart in place or of a change of way, which hold back requests.
     var hold: LinkHold?
@@ -111,20 +112,20 @@ struct Link: ~Copyable {
 
     /// True if the link is open, healthy and has capacity for another request.
     var takesRequests: Bool {
-        guard let open = state.open, !isSuspect || open.pointee.watch.isExcused, hold == nil else {
+        guard let open = state.open, !isSuspect || health.isExcused, hold == nil else {
             return false
         }
-        return open.pointee.isAnswering && open.pointee.inFlight < 2 * OpenLink.inFlightLimit
+        return health.isAnswering && open.pointee.inFlight < 2 * OpenLink.inFlightLimit
             && output.unsent < OpenLink.outputLimit
     }
 
     /// True if clients must wait, whatever the backlog.
-    private var holdsClients: Bool { hold != nil || state.open?.pointee.watch.isExcused == true }
+    private var holdsClients: Bool { hold != nil || health.isExcused }
 
     /// True if the link's backlog is so large that new client requests must wait.
     var isBusy: Bool {
         if holdsClients { return true }
-        guard let open = state.open, !isSuspect, open.pointee.isAnswering else { return false }
+        guard let open = state.open, !isSuspect, health.isAnswering else { return false }
         return open.pointee.inFlight >= busyRequests
             || output.unsent >= OpenLink.busyOutput || open.pointee.isLagging
     }
@@ -134,9 +135,19 @@ struct Link: ~Copyable {
     /// They can once the backlog is down to half its limit, or the link is unusable.
     var isCalm: Bool {
         if holdsClients { return false }
-        guard let open = state.open, !isSuspect, open.pointee.isAnswering else { return true }
+        guard let open = state.open, !isSuspect, health.isAnswering else { return true }
         return open.pointee.inFlight <= busyRequests / 2
             && output.unsent <= OpenLink.busyOutput / 2 && !open.pointee.isLagging
+    }
+
+    /// True if the link is open and not silent.
+    var isHeard: Bool { state.open != nil && !health.isSilent }
+
+    /// Records that bytes have arrived.
+    @inline(__always)
+    mutating func hear() {
+        state.open?.pointee.watch.hear()
+        health.apply(.heard)
     }
 
     /// True if requests are in flight or held back.
@@ -144,22 +155,17 @@ struct Link: ~Copyable {
 
     /// True if the link is open and has nothing to send, await or check.
     @inline(__always)
-    func isIdle(_ faults: borrowing FaultState) -> Bool {
+    var isIdle: Bool {
         guard let open = state.open, open.pointee.inFlight == 0, output.unsent == 0 else {
             return false
         }
-        return open.pointee.isAnswering && !open.pointee.isLagging && !isRetiring && !hasBlocked
-            && !holdsClients && outage == nil && askingGuests.isEmpty
-            && (!faults.isWatchful || open.pointee.watch.isIdle)
+        return health.isAnswering && !open.pointee.isLagging && !isRetiring && !hasBlocked
+            && !holdsClients && outage == nil && askingGuests.isEmpty && open.pointee.watch.isIdle
     }
 }
 
 /// The connection of a link.
 struct LinkState: ~Copyable {
-    /// True until the first connection attempt ends; requests wait for it.
-    ///
-    /// Afterwards they fail immediately whenever the link is closed.
-    private(set) var isOpening = true
     /// The link's state while it is open, otherwise nil.
     private(set) var open: UnsafeMutablePointer<OpenLink>?
     /// The number of the first request after the link next opens.
@@ -170,14 +176,12 @@ struct LinkState: ~Copyable {
     /// Marks the link as open.
     mutating func open(_ clockDistance: ClockOffset) {
         precondition(open == nil, "cannot open a link that is already open")
-        isOpening = false
         open = .allocate(capacity: 1)
         open?.initialize(to: OpenLink(clockDistance, first: next))
     }
 
     /// Marks the link as closed, and returns the requests that were in flight.
     mutating func close() -> [PendingRequest] {
-        isOpening = false
         guard let link = open.take() else { return [] }
         defer { link.deinitialize(count: 1).deallocate() }
         next = link.pointee.nextNumber

@@ -78,15 +78,15 @@ public struct LinkTable: ~Copyable {
     /// Activates all links if their clocks are due, or an outage concerns every link.
     @inline(__always)
     mutating func review(_ faults: borrowing FaultState, at now: Instant) {
-        if now >= nextReview || faults.hasLostLease && faults.answersSoftly { activateAll() }
+        if faults.hasLostLease || now >= nextReview { activateAll() }
     }
 
     /// Removes the idle links from ``active``.
-    mutating func deactivateIdle(_ faults: borrowing FaultState, at now: Instant) {
+    mutating func deactivateIdle(at now: Instant) {
         var kept = 0
         for position in active.indices {
             guard let link = self[active[position]] else { continue }
-            if link.pointee.isIdle(faults), let open = link.pointee.state.open {
+            if link.pointee.isIdle, let open = link.pointee.state.open {
                 link.pointee.isActive = false
                 let due = max(open.pointee.refreshDue, now)
                 nextReview = min(nextReview, due + Self.reviewDelay)
@@ -98,15 +98,15 @@ public struct LinkTable: ~Copyable {
         while active.count > kept { active.removeLast() }
     }
 
-    /// Describes a link that has work and would not be visited, or returns nil if there is none.
-    func brokenInvariant(_ faults: FaultState) -> String? {
+    /// A description of a link that has work and would not be visited; nil if there is none.
+    var brokenInvariant: String? {
         for case let link? in places {
             let number = link.pointee.number
             let isActive = link.pointee.isActive
             guard active.count(where: { $0 == number }) == (isActive ? 1 : 0) else {
                 return "link \(number) is listed wrongly among the active links"
             }
-            if !isActive && !link.pointee.isIdle(faults) {
+            if !isActive && !link.pointee.isIdle {
                 return "link \(number) has work, but is not active"
             }
         }
@@ -184,7 +184,8 @@ public struct LinkTable: ~Copyable {
     public mutating func mark(_ id: NodeID, isSuspect: Bool, isHeard: Bool) {
         let link = numbers.lazy.compactMap { [places] in $0 >= 0 ? places[$0] : nil }
             .first { $0.pointee.member.id == id }
-        let answers = isHeard && link?.pointee.state.open?.pointee.isStalled == false
+        let answers =
+            isHeard && link?.pointee.state.open != nil && link?.pointee.health.isStalled == false
         let isSuspect = isSuspect && !answers
         suspects.removeAll { $0 == id }
         if isSuspect { suspects.append(id) }

@@ -15,6 +15,8 @@ struct OpenLink: ~Copyable {
     static let outputLimit = 64 << 20
     /// The unsent bytes at which new requests wait.
     static let busyOutput = 16 << 20
+    /// The unsent bytes from which a write needs more time than ``Timing/shortDeadline``.
+    static let shortOutput = 256 << 10
     /// The number of the first request on a link; coherence messages use 0.
     static let firstNumber: UInt64 = 1
     /// The initial size of the ring buffer of requests.
@@ -43,9 +45,7 @@ struct OpenLink: ~Copyable {
 
     /// The peer's clock minus this node's.
     private(set) var clockDistance: ClockOffset
-    /// True after a request timed out; no new requests are sent while the link is stalled.
-    var isStalled = false
-    /// Detects a silent peer in a cluster with soft answers.
+    /// Detects a silent peer.
     var watch = LinkWatch()
     /// The number of requests in flight.
     private(set) var inFlight = 0
@@ -78,18 +78,6 @@ struct OpenLink: ~Copyable {
         self.clockDistance = clockDistance
         oldest = first
         next = first
-    }
-
-    /// True unless the peer has left requests unanswered.
-    var isAnswering: Bool { !isStalled && !watch.isSilent }
-
-    /// Marks the link as stalled and returns true once it has been silent for a full timeout.
-    ///
-    /// The reads that were given up before can no longer stall it by timing out.
-    mutating func stallIfSilent() -> Bool {
-        guard watch.silence >= PendingRequest.timeout, !isStalled else { return false }
-        isStalled = true
-        return true
     }
 
     /// The number of the next request.
@@ -198,10 +186,10 @@ struct OpenLink: ~Copyable {
         return all
     }
 
-    /// Removes and returns the requests that change nothing, oldest first.
-    mutating func takeReads() -> [PendingRequest] {
+    /// Removes and returns the reads and fills, oldest first.
+    mutating func takeReadsAndFills() -> [PendingRequest] {
         (stragglers.map(\.number) + (oldest..<next)).compactMap { number in
-            request(number)?.failure.isOfChange == false ? take(number) : nil
+            request(number).map { !$0.failure.isOfChange || $0.isFill } == true ? take(number) : nil
         }
     }
 

@@ -6,14 +6,6 @@ public import Primitives
 ///
 /// It holds no references, because it is copied several times on its way.
 struct PendingRequest: Sendable {
-    /// The time to wait for a reply.
-    static let timeout = Interval.seconds(1)
-    /// The other node must start executing the request at least this long before the timeout.
-    ///
-    /// The margin is needed because that node checks deadlines only once per event loop iteration,
-    /// and the iteration must finish before this node gives up.
-    static let turnMargin = Interval.milliseconds(100)
-
     /// The connection that gets the reply.
     let connection: ConnectionNumber
     /// The reply's slot in the connection's queue, or the first slot for a batch of reads.
@@ -32,7 +24,7 @@ struct PendingRequest: Sendable {
     /// needed.
     let part: Int32
     /// The time by which the deadline was postponed, because the request waited for an owner.
-    private var postponedMilliseconds: Int16 = 0
+    private var postponedMilliseconds: UInt16 = 0
     /// The request's entry in its link's ``SentLines``, or ``noLine`` or ``owedDelete``.
     var line = Self.noLine
     /// The number of retries so far, up to 255.
@@ -47,10 +39,7 @@ struct PendingRequest: Sendable {
     var isUnordered: Bool
     /// True if the request goes to a holder instead of the owner.
     let isToHolder: Bool
-    /// True if the request may win a fill lease.
-    let mayFill: Bool
-    /// True for a read that waits if another client holds the fill lease.
-    let waitsForFill: Bool
+    private let fillRole: FillRole
 
     /// True if the request is for one key, which the cluster backs up.
     var isBackedUp: Bool
@@ -65,6 +54,17 @@ struct PendingRequest: Sendable {
         case repetition
     }
 
+    /// A request's part in filling a key that is missing.
+    private enum FillRole {
+        case none, mayWinLease, waitsForLease, stores
+    }
+
+    /// True if the request may win a fill lease.
+    var mayFill: Bool { fillRole == .mayWinLease || fillRole == .waitsForLease }
+    /// True for a read that waits if another client holds the fill lease.
+    var waitsForFill: Bool { fillRole == .waitsForLease }
+    /// True for a ``RequestKind/fill``.
+    var isFill: Bool { fillRole == .stores }
     var isToBackup: Bool { fallback == .backupNode }
     var isRepeat: Bool { fallback == .repetition }
 
@@ -83,7 +83,7 @@ struct PendingRequest: Sendable {
         self.connection = connection
         self.slot = slot
         hash = command.hash
-        deadline = now + Self.timeout
+        deadline = now + Timing.request
         keyBits = 1 &<< command.hash.value
         self.keyCount = Int32(keyCount)
         self.part = part
@@ -92,23 +92,25 @@ struct PendingRequest: Sendable {
         self.isPart = isPart
         self.isUnordered = isUnordered
         isToHolder = command.isToHolder
-        mayFill = command.mayFill
-        waitsForFill = command.waitsForFill
+        fillRole =
+            if command.mayFill {
+                command.waitsForFill ? .waitsForLease : .mayWinLease
+            } else {
+                command.isFill ? .stores : .none
+            }
         isBackedUp = command.isBackedUp
     }
 
     /// The time at which the client's command started.
-    var beganAt: Instant {
-        deadline - Self.timeout - .milliseconds(Int64(postponedMilliseconds))
-    }
+    var beganAt: Instant { attemptStart - .milliseconds(Int64(postponedMilliseconds)) }
+    /// The time from which the request's current timeout counts.
+    var attemptStart: Instant { deadline - Timing.request }
 
     /// Gives a request that has waited for an owner a full timeout from `now`.
-    ///
-    /// - Precondition: The request has waited less than the timeout of ``WaitReason/owner``.
     mutating func postponeDeadline(from now: Instant) {
         let began = beganAt
-        postponedMilliseconds = Int16((now - began).wholeMilliseconds)
-        deadline = began + .milliseconds(Int64(postponedMilliseconds)) + Self.timeout
+        postponedMilliseconds = UInt16(clamping: (now - began).wholeMilliseconds)
+        deadline = began + .milliseconds(Int64(postponedMilliseconds)) + Timing.request
     }
 
     /// The number of values that the reply may contain.
@@ -168,15 +170,9 @@ struct PendingRequest: Sendable {
     private static let retryDelays = Interval.milliseconds(3)...Interval.milliseconds(50)
     /// The retry delay is the time already waited divided by this, so that it adds little latency.
     private static let retryDelayDivisor: Int64 = 4
-    /// The minimum time that must remain before a request's deadline for it to be retried.
-    ///
-    /// With less time, a slightly slow reply would time out and make the link look dead.
-    private static let retryMargin = Interval.milliseconds(400)
 
-    /// The latest time at which the request may be sent.
-    var lastSending: Instant {
-        deadline - Self.retryMargin
-    }
+    /// The latest time at which the request may be sent without a new timeout.
+    var lastSending: Instant { attemptStart + Timing.readWait }
 
     /// Returns the time of the next retry, for a key that its new owner may not be serving yet.
     func nextSending(at now: Instant) -> Instant {
@@ -199,6 +195,8 @@ public struct PeerCommand: Sendable {
     public var mayFill: Bool
     /// True if the command waits when another client holds the fill lease.
     var waitsForFill = false
+    /// True for a ``RequestKind/fill``.
+    var isFill = false
     /// True if the cluster backs up the key.
     var isBackedUp = false
     /// The flags that any reply to a meta get must echo.

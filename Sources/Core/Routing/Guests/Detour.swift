@@ -59,7 +59,7 @@ extension Forwarder {
     mutating func reviewDetour(_ link: UnsafeMutablePointer<Link>, _ responder: inout Responder) {
         guard link.pointee.hold == nil, !link.pointee.isRetiring else { return }
         let open = link.pointee.state.open
-        guard open?.pointee.watch.isSilent != false else {
+        guard !link.pointee.isHeard else {
             return reviewWorking(link, &responder)
         }
         let lostAt = link.pointee.detour.lostAt ?? now - (open?.pointee.watch.silence ?? .zero)
@@ -67,7 +67,7 @@ extension Forwarder {
         let others = tunnelEntrances(to: link.pointee.member.id)
         guard !others.isEmpty else { return }
         faults.isWatching = true
-        guard now - lostAt >= Outage.writeWait else { return }
+        guard now - lostAt >= Timing.silentLink else { return }
         if now >= link.pointee.detour.nextQuestion {
             let other = others[link.pointee.detour.questions % others.count]
             link.pointee.detour.questions += 1

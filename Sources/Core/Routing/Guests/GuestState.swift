@@ -2,7 +2,7 @@
 //
 // 1. A guest that sees a higher epoch asks that node for the table. An old table costs a retry.
 // 2. It probes an owner that leaves a renewal unanswered, on all links. That replaces gossip.
-// 3. An answered renewal counts as a serve lease, so soft answers and readiness work unchanged.
+// 3. An answered renewal counts as a serve lease, so recovery and readiness work unchanged.
 public import Coherence
 import Placement
 public import Primitives

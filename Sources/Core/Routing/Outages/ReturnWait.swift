@@ -68,7 +68,7 @@ struct ReturnWait {
         if end == nil, let lastSign, now - lastSign >= silence { end = now + Self.limit }
         lastSign = now
         if isRenewing, verdict == .unsettled {
-            let end = renewalEnd ?? now + Outage.writeWait
+            let end = renewalEnd ?? now + Timing.renewalWait
             renewalEnd = end
             if now < end { return true }
         }

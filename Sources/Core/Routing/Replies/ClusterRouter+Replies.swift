@@ -2,7 +2,8 @@
 //
 // A `noreply` or quiet command that fails has no reply that could say so, and its client takes any
 // later reply as proof that the command succeeded. The router therefore cuts the connection: it
-// discards all later replies, and the event loop closes the connection before executing anything.
+// discards all later replies, and the event loop closes the connection. After a forwarded command
+// it first reads the commands that are waiting, and otherwise it executes nothing more.
 public import DataPlane
 internal import MemcacheProtocol
 public import Primitives

@@ -76,7 +76,8 @@ extension Forwarder {
         _ responder: inout Responder
     ) {
         guard request.isUnordered, details.count > ReplyAllowance.sizeBytes else {
-            return responder.fail(request, isKnown: true)
+            recover(request, from: .cannotWait, &responder)
+            return
         }
         let bytes = Int(UInt32(littleEndian: details.loadUnaligned(as: UInt32.self)))
         postpone(request, Array(details[ReplyAllowance.sizeBytes...]), bytes: bytes, &responder)
@@ -94,7 +95,10 @@ extension Forwarder {
         guard lines.count == max(1, request.readKeys), hashes.count == lines.count,
             hashes.reduce(UInt64(0), { $0 | 1 &<< $1.value }) == request.keyBits,
             lines.count > 1 || hashes[0] == request.hash
-        else { return responder.fail(request, isKnown: true) }
+        else {
+            recover(request, from: .cannotWait, &responder)
+            return
+        }
         let parts = request.isPart ? queue.pointee.split(request) : []
         let reads = lines.indices.map { number in
             let single = request.renewed(
@@ -127,7 +131,7 @@ extension Forwarder {
                 let key = parser.key(of: read.text),
                 let link = findLink(toOwnerOf: key.span.bytes, &responder.effects)
             else {
-                responder.fail(request, isKnown: true)
+                recover(request, from: .overtaken, &responder)
                 continue
             }
             read.text.withUnsafeBytes { _ = offer(request, $0, to: link, &responder) }

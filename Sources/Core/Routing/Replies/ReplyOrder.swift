@@ -42,6 +42,10 @@ public struct ReplyOrder: ~Copyable {
     ///
     /// The caller must close them before it executes another command.
     public private(set) var cut: [ConnectionNumber] = []
+    /// The connections that are cut once they are idle.
+    ///
+    /// `idleAt` is the next reply number at the end of the last iteration, if it was idle then.
+    private(set) var lingering: [(connection: ConnectionNumber, idleAt: Int?)] = []
 
     /// Sends bytes to a client at once, and returns the number that its socket has taken.
     var sendAtOnce: ((UnsafeRawBufferPointer, _ client: UInt) -> Int)?
@@ -63,6 +67,7 @@ public struct ReplyOrder: ~Copyable {
     mutating func disconnect(_ connection: ConnectionNumber) {
         connections.close(connection)
         if !cut.isEmpty { cut.removeAll { $0 == connection } }
+        if !lingering.isEmpty { lingering.removeAll { $0.connection == connection } }
     }
 
     /// Frees the buffers of the queues that are empty.
@@ -72,8 +77,33 @@ public struct ReplyOrder: ~Copyable {
 
     /// Marks a connection to be closed, and discards its replies after a failed quiet command.
     mutating func cut(_ queue: UnsafeMutablePointer<ReplyQueue>, behind slot: Int) {
-        if !queue.pointee.isCut { cut.append(queue.pointee.number) }
+        let number = queue.pointee.number
+        if !cut.contains(number) { cut.append(number) }
+        lingering.removeAll { $0.connection == number }
         queue.pointee.cut(behind: slot)
+    }
+
+    /// Discards a connection's replies after a failed quiet command, but closes it only later.
+    ///
+    /// The commands that it has already sent are still read, so that none of its writes is lost.
+    mutating func cutWhenIdle(_ queue: UnsafeMutablePointer<ReplyQueue>, behind slot: Int) {
+        if !queue.pointee.isCut { lingering.append((queue.pointee.number, nil)) }
+        queue.pointee.cut(behind: slot)
+    }
+
+    /// Cuts the lingering connections that have forwarded nothing for a whole iteration.
+    @inline(never)
+    mutating func cutIdle() {
+        for place in lingering.indices.reversed() {
+            guard let queue = connections.find(lingering[place].connection) else { continue }
+            let isIdle = queue.pointee.isDrained && queue.pointee.pauses.isEmpty
+            guard isIdle, lingering[place].idleAt == queue.pointee.nextNumber else {
+                lingering[place].idleAt = isIdle ? queue.pointee.nextNumber : nil
+                continue
+            }
+            cut(queue, behind: queue.pointee.nextNumber)
+            markDirty(queue)
+        }
     }
 
     /// Returns true if a connection is a link from another node.
@@ -166,11 +196,18 @@ public struct ReplyOrder: ~Copyable {
 
     @inline(__always)
     private func progress(_ queue: UnsafeMutablePointer<ReplyQueue>) -> ReplyProgress {
-        ReplyProgress(
+        let isLingering = queue.pointee.isCut && lingers(queue.pointee.number)
+        return ReplyProgress(
             client: queue.pointee.client, hasReplies: queue.pointee.hasReady,
-            mustClose: queue.pointee.isCut, isIdle: queue.pointee.isEmpty,
+            mustClose: queue.pointee.isCut && !isLingering,
+            isIdle: queue.pointee.isEmpty && !isLingering,
             isTooLong: queue.pointee.byteCount > Self.replyLimit,
             growth: queue.pointee.takeGrowth())
+    }
+
+    @inline(never)
+    private func lingers(_ connection: ConnectionNumber) -> Bool {
+        lingering.contains { $0.connection == connection }
     }
 
     /// Appends up to a megabyte of a connection's ready replies to `output`.

@@ -11,9 +11,7 @@ extension Responder {
     ) {
         guard let queue = replies.connections.find(request.connection) else { return }
         replies.markDirty(queue)
-        guard !hasOvertaken(request, isSoft: isSoft) else {
-            return answerFailure(request, isKnown: !request.failure.isOfChange)
-        }
+        guard !withholdIfOvertaking(request, isSoft: isSoft) else { return }
         // If an owner answers its share of a multi-key read with an error, treat its keys as
         // misses.
         var bytes = request.isPart ? PeerReply(payload).hits : payload
@@ -34,41 +32,43 @@ extension Responder {
         queue.pointee.complete(request.slot, with: bytes, count: Int(request.readCount))
     }
 
-    /// Returns true if a reply could show a value that an earlier, waiting write has replaced.
+    /// Withholds a reply that could show a value that an earlier, waiting write has replaced.
     ///
-    /// The caller must then fail the request, which makes a read miss. If a write overtook requests
-    /// that await a retry, this fails those requests and returns false. A soft answer has no value.
-    mutating func hasOvertaken(_ request: PendingRequest, isSoft: Bool = false) -> Bool {
-        func isOvertaken(_ retry: ParkedCommand) -> Bool { request.follows(retry.request) }
-        // A write that got no reply may not have run, and its key is not deleted yet.
-        if waits.parked.reasons[.delete], !isSoft, request.showsValue,
-            waits.parked[.delete].contains(where: isOvertaken)
-        {
-            return true
-        }
-        guard waits.parked.reasons[.owner], waits.parked[.owner].contains(where: isOvertaken) else {
+    /// A read then misses, and the result is true. If a write overtook requests that await a retry,
+    /// this gives those up and returns false. A soft answer has no value.
+    @inline(__always)
+    mutating func withholdIfOvertaking(_ request: PendingRequest, isSoft: Bool = false) -> Bool {
+        guard !waits.parked.reasons.isEmpty, hasOvertaken(request, isSoft: isSoft) else {
             return false
         }
-        guard request.failure.isOfChange else { return true }
-        for old in waits.parked.take(.owner, where: isOvertaken) {
-            fail(old.request, isKnown: true)
+        answerFailure(request, isKnown: !request.failure.isOfChange)
+        return true
+    }
+
+    private mutating func hasOvertaken(_ request: PendingRequest, isSoft: Bool) -> Bool {
+        func isOvertaken(_ retry: ParkedCommand) -> Bool { request.follows(retry.request) }
+        // A write that got no reply may not have run, and its key is not deleted yet.
+        if !isSoft, request.showsValue, waits.parked[.lateAnswer].contains(where: isOvertaken) {
+            return true
         }
+        guard waits.parked[.owner].contains(where: isOvertaken) else { return false }
+        guard request.failure.isOfChange else { return true }
+        waits.parked.giveUp(.overtaken, where: isOvertaken)
         return false
     }
 
     // MARK: Failures
 
-    /// Fails a request; `isKnown` is true if it is known not to have been executed.
-    mutating func fail(_ request: PendingRequest, isKnown: Bool) {
-        effects.append(.finished(FinishedRequest(request, isKnown ? .refused : .silent, at: now)))
-        answerFailure(request, isKnown: isKnown)
-    }
-
-    mutating func answerFailure(_ request: PendingRequest, isKnown: Bool) {
+    /// Gives a request its ``ForwardFailure``.
+    ///
+    /// `isKnown` is true if it is known not to have been executed, and `isWithheld` if that is
+    /// because this node has no lease.
+    mutating func answerFailure(_ request: PendingRequest, isKnown: Bool, isWithheld: Bool = false)
+    {
         guard let queue = replies.connections.find(request.connection) else { return }
         replies.markDirty(queue)
         tally.count(request)
-        if request.failure == .close { replies.cut(queue, behind: request.slot) }
+        if request.failure == .close { replies.cutWhenIdle(queue, behind: request.slot) }
         guard request.part == PendingRequest.noPart else {
             let none = UnsafeRawBufferPointer(start: nil, count: 0)
             return queue.pointee.complete(request.slot, part: Int(request.part), with: none)
@@ -77,7 +77,8 @@ extension Responder {
         // A miss would tell the client that a backed-up key has no item.
         let isMiss = request.failure.isMiss && !request.isPart
         let failure = request.isBackedUp && isMiss ? .error : request.failure
-        let text = failure.reply(isKnown: isKnown && !request.isRepeat, repeating: echo)
+        let text = failure.reply(
+            isKnown: isKnown && !request.isRepeat, isWithheld: isWithheld, repeating: echo)
         for slot in request.slot..<request.slot + Int(request.readCount) {
             text.withUnsafeBytes { queue.pointee.complete(slot, with: $0) }
         }

@@ -15,7 +15,9 @@ struct LinkHold {
     /// The times that a link gets to finish its requests in a tunnel, and then to open again.
     ///
     /// Together they stay below a client's timeout of one second.
-    fileprivate static let (drainTime, openingTime) = (Outage.writeWait, Interval.milliseconds(500))
+    fileprivate static let (drainTime, openingTime) = (
+        Timing.tunnelDrain, Interval.milliseconds(500)
+    )
 
     let end: Instant
     /// The link's count of openings when it began to leave its tunnel; nil in a restart.

@@ -11,12 +11,12 @@
 internal import Coherence
 internal import DataPlane
 public import Placement
-public import Primitives
+internal import Primitives
 
 /// The state of an event loop while its node restarts in place.
 public struct RouterRestart {
     /// The longest wait for another node's answer, after which that node has given up its requests.
-    private static let answerTimeout = PendingRequest.timeout
+    private static let answerTimeout = Timing.request
     /// The same for a guest, which anyone with an account can run.
     private static let guestTimeout = Interval.milliseconds(200)
     /// The time after the last renewal by which the owners consider a read lease expired.
@@ -158,43 +158,5 @@ public struct RouterRestart {
             .map { $0.pointee.number }
         for peer in peers where told.insert(peer).inserted { signal.send(to: peer, &responder) }
         return peers.filter { !answered.contains($0) }
-    }
-
-    // MARK: Owed deletes
-
-    /// Returns the deletes that an event loop still owes, for its node's next process.
-    public static func owedDeletes(of router: borrowing ClusterRouter) -> [InheritedDelete] {
-        router.outages.deletes.all
-    }
-
-    /// Takes over the deletes that the previous process owed; call this before any client is read.
-    public static func inherit(
-        _ deletes: [InheritedDelete], at now: Instant, _ router: inout ClusterRouter
-    ) {
-        for delete in deletes {
-            // They fitted into the previous process's ledger, which had the same limit.
-            _ = router.outages.deletes.owe(
-                delete.key, delete.isAdd ? .nothing : .any,
-                since: now + PendingRequest.timeout,
-                router.forwarder)
-        }
-    }
-}
-
-/// An owed delete that one process passes on to the next.
-public struct InheritedDelete: Equatable, Sendable {
-    /// The key.
-    public var key: [UInt8]
-    /// True if only `add` commands caused it, so that it spares any item.
-    var isAdd: Bool
-}
-
-extension InheritedDelete: ProtobufMessage {
-    package static var blank: Self { Self(key: [], isAdd: false) }
-
-    package mutating func visit(_ fields: inout ProtobufFields) throws(ProtobufError) {
-        try fields.bytes(1, &key, limit: 255)
-        try fields.bool(2, &isAdd)
-        try fields.require(1)
     }
 }

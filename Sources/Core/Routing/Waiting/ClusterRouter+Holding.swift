@@ -39,11 +39,11 @@ extension ClusterRouter {
 
     /// Moves a client's reply, which begins at `start`, out of `reply`, and reserves a slot for it.
     ///
-    /// `response` and `read` are needed only if a need fails. The result is nil if the connection
+    /// `response` and `text` are needed only if a need fails. The result is nil if the connection
     /// has closed.
     mutating func takeReply(
         to command: PeerCommand, from start: Int, isPart: Bool = false,
-        response: AwaitedResponse? = nil, read: [UInt8]? = nil, of connection: ConnectionNumber,
+        response: AwaitedResponse? = nil, text: [UInt8] = [], of connection: ConnectionNumber,
         behind reply: inout ReplyBuffer
     ) -> HeldReply? {
         let bytes = host.take(from: start, of: &reply)
@@ -58,7 +58,7 @@ extension ClusterRouter {
         let request = PendingRequest(
             command, of: connection, slot: slot, isPart: isPart, isUnordered: false, at: now.instant
         )
-        return HeldReply(bytes, at: offset, for: .slot(request, read: read))
+        return HeldReply(bytes, at: offset, for: .slot(request, text: text))
     }
 
     // MARK: Releasing
@@ -73,15 +73,16 @@ extension ClusterRouter {
     /// Sends a reply that has no needs left, or reports that its command's outcome is unknown.
     private mutating func release(_ reply: HeldReply) {
         switch reply.destination {
-        case .slot(let request, let read):
+        case .slot(let request, let text) where reply.hasFailed:
+            responder.replies.connections.find(request.connection)?.pointee.setReserved(
+                request.slot, false)
+            let isOvertaken = !request.failure.isOfChange && responder.isWritten(after: request)
+            forwarder.recover(
+                request, text, from: isOvertaken ? .overtaken : .unanswered, &responder)
+        case .slot(let request, _):
             guard let queue = responder.replies.connections.find(request.connection) else { return }
             responder.replies.markDirty(queue)
-            guard reply.hasFailed else {
-                return queue.pointee.complete(request.slot, withResponse: reply.bytes)
-            }
-            queue.pointee.setReserved(request.slot, false)
-            if let read, forwarder.repeatRead(request, read, failedOn: nil, &responder) { return }
-            responder.answerFailure(request, isKnown: false)
+            queue.pointee.complete(request.slot, withResponse: reply.bytes)
         case .frame(let connection, let identifier) where reply.hasFailed:
             let frame = PeerFrame(
                 .notExecuted, identifier: identifier, epoch: epoch, deadline: now.instant)

@@ -6,8 +6,8 @@ internal import Primitives
 struct HeldReply {
     /// The place to which a reply goes.
     enum Destination {
-        /// A client's reply slot; `read` is the command if it may be sent again.
-        case slot(PendingRequest, read: [UInt8]?)
+        /// A client's reply slot; `text` is the command if it is needed should the reply fail.
+        case slot(PendingRequest, text: [UInt8])
         /// The link on which another node has sent the request with this number.
         case frame(ConnectionNumber, identifier: UInt64)
         /// The slot or the frame of a command that has waited for copies first.

@@ -4,35 +4,31 @@ internal import Primitives
 
 /// A request that waits to be sent, or to be answered without its owner.
 struct ParkedCommand: Sendable {
-    /// The state of the delete that a write waits for.
-    enum Stage: Equatable, Sendable {
-        /// The delete has not been recorded yet.
-        case new
-        case owed
-        /// The delete is done, and the write gets its late answer.
-        case deleted
-    }
-
-    let reason: WaitReason
+    private(set) var reason: WaitReason
     var request: PendingRequest
     private(set) var text: [UInt8]
     /// The time at which the request fails.
     var end: Instant
-    /// The link that the request waits for, if it does not wait for an owner or a delete.
+    /// The link that the request waits for, if it waits neither for an owner nor for its answer.
     var link: Int?
+    /// The reason why the request has no answer.
+    var cause = Recovery.Cause.moving
+    /// The link to the owner that has not executed it.
+    var failedLink: Int?
+    /// The intent of a write that may get a soft answer or owe a delete.
+    var write: WriteIntent?
     /// The earliest time for sending the request again.
     var due = Instant.distantPast
     /// The lowest epoch of this node's table for sending it again.
     var epoch: UInt64 = 0
-    /// The replies of a write that gets a soft answer if it finds no owner.
-    var answer: SoftAnswer?
-    /// True if the write is never sent, and waits only for the earlier commands on its key.
+    /// The time from which it no longer waits for that table.
+    var patienceEnd = Instant.distantFuture
+    /// True if the request is never sent, and waits only for the other commands on its key.
     private(set) var isGivenUp = false
-    /// True for a delete that has waited so long that it becomes an owed delete.
-    var isOverdue = false
-    /// The node that may have executed a lost write, and how the write was sent.
+    /// The node that may have executed the request, and how it was sent.
     var sent: (owner: NodeID, sending: SentLines.Sending)?
-    var stage = Stage.new
+    /// True until the delete that a late answer must follow is done.
+    var awaitsDelete = false
 
     /// Creates a command that waits until the reason's timeout has passed since it arrived.
     init(_ request: PendingRequest, _ text: [UInt8], for reason: WaitReason) {
@@ -42,21 +38,40 @@ struct ParkedCommand: Sendable {
         end = reason.timeout.map { request.beganAt + $0 } ?? request.deadline
     }
 
-    /// Decides that the write is not sent, and frees its value.
-    mutating func giveUp(at now: Instant) {
+    var kind: RequestKind {
+        if let write { return write.kind }
+        guard request.isBackedUp else { return .read }
+        return request.failure.isOfChange ? .backedUpWrite : .backedUpRead
+    }
+
+    /// The time from which the request's wait counts.
+    ///
+    /// A read that was held back or interrupted may still follow its key to a new owner.
+    var waitStart: Instant { kind == .read ? request.attemptStart : request.beganAt }
+
+    /// Decides that the request is not sent, and frees its value.
+    mutating func giveUp(_ reason: Recovery.Cause) {
+        let final: [Recovery.Cause] = [.clientGone, .overtaken]
+        cause = final.first { [cause] in $0 == cause || $0 == reason } ?? .cannotWait
         isGivenUp = true
         text = []
-        due = now
+        due = .distantPast
         epoch = 0
     }
 
+    /// Makes a write wait for its late answer.
+    mutating func awaitLateAnswer(afterDelete: Bool) {
+        reason = .lateAnswer
+        text = []
+        end = request.beganAt + Timing.longWriteWait
+        awaitsDelete = afterDelete
+    }
+
+    func isWaiting(forDeleteOf hash: KeyHash) -> Bool { awaitsDelete && request.hash == hash }
+
     /// Returns true if the request is due, given the epoch of the event loop's routing table.
     func isDue(at now: Instant, epoch: UInt64) -> Bool {
-        guard due <= now else { return false }
-        // A soft answer must not be delayed by a table that does not arrive.
-        return self.epoch <= epoch
-            || answer != nil
-                && now - request.beganAt >= Outage.writeWait
+        due <= now && (self.epoch <= epoch || now >= patienceEnd)
     }
 }
 
@@ -121,12 +136,18 @@ struct ParkedCommands {
         return marked.filter { $1 }.map(\.0)
     }
 
-    /// Gives up all of a connection's writes that wait for an owner and have a soft answer.
-    mutating func giveUpWrites(of connection: ConnectionNumber, at now: Instant) {
+    /// Returns true if a write may wait for its late answer.
+    ///
+    /// The links' limits bound those that were sent.
+    func admitsLateAnswer(_ write: ParkedCommand) -> Bool {
+        write.sent != nil || self[.lateAnswer].count < WaitReason.owner.limit.count
+    }
+
+    /// Gives up the commands that wait for an owner and meet a condition.
+    mutating func giveUp(_ cause: Recovery.Cause, where isWanted: (ParkedCommand) -> Bool) {
         var commands = self[.owner]
-        for place in commands.indices
-        where commands[place].request.connection == connection && commands[place].answer != nil {
-            commands[place].giveUp(at: now)
+        for place in commands.indices where isWanted(commands[place]) {
+            commands[place].giveUp(cause)
         }
         replace(.owner, with: commands)
     }

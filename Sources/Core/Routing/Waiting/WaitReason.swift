@@ -41,8 +41,8 @@ public enum WaitReason: UInt8, CaseIterable, Sendable {
     case restart
     /// The key must have an owner that serves it.
     case owner
-    /// The write's owner is lost or silent, and the key must be deleted at its next owner.
-    case delete
+    /// The write must be past its deadline, and its key be deleted at its next owner.
+    case lateAnswer
     /// Another client must fill the key; the connection is paused, too.
     case fill
     /// The copies of the key must be invalidated.
@@ -69,8 +69,9 @@ public enum WaitReason: UInt8, CaseIterable, Sendable {
         case .handOff: .milliseconds(5)
         // The command is then placed again; `ReturnWait` or `ExpectedBackups` limits the wait.
         case .arcs: .milliseconds(10)
-        case .opening: PendingRequest.timeout
-        case .restart, .owner, .delete: Outage.limit
+        case .opening: Timing.linkOpening
+        // `Recovery` sets another for a read that waits for an owner.
+        case .restart, .owner, .lateAnswer: Timing.longWriteWait
         case .fill: .milliseconds(Int64(ClusterRouter.longestWaitMilliseconds))
         // This must stay below the sender's timeout.
         case .throttle: .milliseconds(400)
@@ -84,7 +85,7 @@ public enum WaitReason: UInt8, CaseIterable, Sendable {
     ///
     /// A connection has at most one pause for each reason. Only requests that were in flight become
     /// held replies, so the links' limits bound those. The same holds for the writes that wait for
-    /// a delete, apart from as many deletes as may wait for an owner.
+    /// a late answer, apart from as many deletes as may wait for an owner.
     var limit: (count: Int, bytes: Int) {
         switch self {
         case .opening, .restart: (4_096, 16 << 20)

@@ -1,5 +1,6 @@
 // The three ways to wait, and their one timer. `WaitReason` lists the reasons.
 
+internal import MemcacheProtocol
 internal import Primitives
 
 /// One event loop's paused connections, parked commands and held replies.
@@ -103,17 +104,29 @@ extension Responder {
     /// ones might use its key.
     mutating func park(_ command: ParkedCommand) -> Bool {
         guard waits.parked.add(command) else { return false }
-        if command.reason != .delete { waits.nextEnd = min(waits.nextEnd, command.end) }
+        if command.reason != .lateAnswer { waits.nextEnd = min(waits.nextEnd, command.end) }
         if command.link == nil, let queue = replies.connections.find(command.request.connection) {
             pause(queue, for: .order)
         }
         return true
     }
 
-    /// Returns true if a retry is in time and its client still expects the reply.
-    func isWanted(_ retry: ParkedCommand) -> Bool {
-        let queue = replies.connections.find(retry.request.connection)
-        return now < retry.end && queue?.pointee.isBehindCut(retry.request.slot) == false
+    /// Returns true if a request must not be sent any more, because its client is not waiting.
+    func isAbandoned(_ command: ParkedCommand) -> Bool {
+        let request = command.request
+        guard let queue = replies.connections.find(request.connection),
+            !queue.pointee.isBehindCut(request.slot)
+        else { return true }
+        if request.isBackedUp, request.verb.hasDataBlock || request.isRepeat {
+            return queue.pointee.abandoned != .none
+        }
+        return queue.pointee.hasGivenUp && (command.write != nil || request.verb.hasDataBlock)
+    }
+
+    /// Returns true if a read of a backed-up key could see a later write of its client.
+    func isWritten(after read: PendingRequest) -> Bool {
+        replies.connections.find(read.connection)?.pointee.keys.isWritten(
+            read.hash, after: read.slot) != false
     }
 
     // MARK: The timer
@@ -124,7 +137,7 @@ extension Responder {
     mutating func endOverduePauses() -> [Waits.Pause] {
         let now = now
         var next = waits.throttled.nextDeadline
-        for reason in WaitReason.allCases where reason != .delete {
+        for reason in WaitReason.allCases where reason != .lateAnswer {
             for command in waits.parked[reason] { next = min(next, command.end) }
         }
         let over = endPauses { $0.end <= now }

@@ -104,7 +104,6 @@ struct SettingValues {
         let values: [(String, String?)] = [
             ("after-outage", ring.afterOutage.name), ("follow", "\(topology.followMode)"),
             ("backup", ring.backups.isEmpty ? nil : BackupPattern.list(ring.backups.prefixes)),
-            ("outage-answers", ring.answersSoftly ? "soft" : "errors"),
             ("failover", FailoverReport.word(isFast: ring.failsOverFast)),
             ("without-quorum", ring.servesStale ? "serve-stale" : "refuse"),
             ("client-hash", topology.function.rules.isEmpty ? nil : "\(topology.function)"),

@@ -81,15 +81,15 @@ extension DataLoop {
         case .restart(let stage):
             RouterRestart.enter(stage, &router)
             if stage == .stopped {
-                shared.cluster?.restart.bequeath(RouterRestart.owedDeletes(of: router))
+                shared.cluster?.restart.bequeath(router.owedDeletes)
                 if router.hasUnconfirmedChanges {
                     shared.cluster?.restart.recordUnconfirmedChanges()
                 }
             }
         case .inheritDeletes:
             let time = shared.clock.now
-            shared.cluster?.restart.inherit { RouterRestart.inherit($0, at: time, &router) }
-        case .listDeletes(let answer): answer.value = RouterRestart.owedDeletes(of: router)
+            shared.cluster?.restart.inherit { router.inherit($0, at: time) }
+        case .listDeletes(let answer): answer.value = router.owedDeletes
         case .countBytes(let answer):
             var bytes = 0
             shards.forEach(of: number, among: shared.configuration.threads) {

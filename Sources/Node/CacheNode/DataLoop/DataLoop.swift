@@ -326,7 +326,10 @@ struct DataLoop: ~Copyable {
             traffic.sweepCopies(clients, router)
             traffic.tendBackups(clients, &router)
             if !clients.streams.isEmpty { clients.hasRunnableStream = true }
-            if number == 0 { traffic.flushIfDue(at: time) }
+            if number == 0 {
+                traffic.flushIfDue(at: time)
+                traffic.payOwedFlushes(router)
+            }
             traffic.countRanges(router, at: time.instant)
             oneHop.publish(to: counters, shared.cluster?.samples, loop: number, at: time.instant)
             shared.publishSummary(of: number, at: time.instant)

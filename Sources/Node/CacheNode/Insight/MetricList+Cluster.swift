@@ -54,7 +54,7 @@ extension MetricList {
         counter("kiln_owed_deletes_recorded_total", "Deletes that have been owed.", total)
         counter(
             "kiln_owed_delete_overflows_total",
-            "Writes that got an error because too many deletes were owed.", overflows)
+            "Deletes that did not fit into the ledger, so that a flush was owed.", overflows)
     }
 
     private mutating func addHandOffs(_ figures: ClusterMetrics) {

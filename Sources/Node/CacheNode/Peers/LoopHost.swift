@@ -42,6 +42,9 @@ final class LoopHost: RouterHost {
     var isGuest: Bool { cluster?.guest != nil }
     var count: Int { shards.count }
     var owesDeletes: Bool { outages?.owesDeletes ?? false }
+    var machineClock: MachineClock {
+        MachineClock(id: NodeClock.machine.machineBootID, origin: shared.clock.origin)
+    }
 
     /// The cluster and hot-key replication state, which must not be accessed on a standalone node.
     private var clustered: (cluster: ClusterShared, copies: CoherenceShared) {
@@ -150,6 +153,9 @@ final class LoopHost: RouterHost {
             load.concerns &= NodeConcerns.ofGuests.rawValue
             shared.counters[loop].add(.peerReports, 1)
             clustered.cluster.guests.record(load, of: guest)
+        case .owed(let delete): outages?.files?.append(delete, loop: loop, shared.logger)
+        case .stillOwed(let deletes):
+            outages?.files?.replace(with: deletes, loop: loop, shared.logger)
         case .copiesRecalled: clustered.cluster.post(.copiesRecalled)
         case .flushedCopies: clustered.cluster.hasFlushedCopies.store(true, ordering: .releasing)
         }

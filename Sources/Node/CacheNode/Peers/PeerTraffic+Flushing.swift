@@ -107,6 +107,35 @@ extension PeerTraffic {
             shared.flushes.schedule(after: 1, from: now)
         }
     }
+
+    /// Asks the cluster for the flushes that this node owes, again and again until they are done.
+    mutating func payOwedFlushes(_ router: borrowing ClusterRouter) {
+        guard let cluster = shared.cluster else { return }
+        let logger = shared.logger
+        func giveUp(_ reason: String) {
+            logger.warning(
+                "a flush that stands for owed deletes is given up; send flush_all: \(reason)")
+        }
+        owedFlushes.removeAll { prefix, request in
+            guard let answer = request.take() else { return false }
+            switch answer {
+            case .flushed: cluster.outages.use { $0.endFlush(of: prefix) }
+            case .refused(let reason), .invalid(let reason):
+                cluster.outages.use { $0.endFlush(of: prefix, isRefused: true) }
+                giveUp(reason)
+            default: break
+            }
+            return true
+        }
+        guard owedFlushes.isEmpty, let batch = router.beginOwedFlushes() else { return }
+        if !batch.givenUp.isEmpty { giveUp("it would remove backed-up items") }
+        for prefix in batch.due {
+            let number = cluster.flushes.begin(prefix)
+            let request = ControlRequest(.flush(number: number, prefix: prefix), loop: nil)
+            guard cluster.post(.request(request)) else { return cluster.flushes.end(number) }
+            owedFlushes.append((prefix, request))
+        }
+    }
 }
 
 extension LoopClients {

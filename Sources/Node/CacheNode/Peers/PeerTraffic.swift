@@ -25,6 +25,8 @@ struct PeerTraffic: ~Copyable {
     private(set) var links: [PeerLink?] = []
     /// The request for a delayed `flush_all` that is due but not yet complete.
     var dueFlush: ControlRequest?
+    /// The flushes in flight that stand for the deletes that did not fit into the ledger.
+    var owedFlushes: [(prefix: [UInt8], request: ControlRequest)] = []
     /// The running count of items per key range, and the time when the next count starts.
     var census: RangeCensus?
     var nextCensus = Instant(nanoseconds: 0)

@@ -57,8 +57,6 @@ package struct NodeVerb: Equatable {
         NodeVerb("rebalance resume", "", .administrators),
         NodeVerb("drain", "NAME [cancel]", .administrators),
         NodeVerb("weight", "NAME W|own", .administrators),
-        NodeVerb("outage-answers"), NodeVerb("outage-answers soft", "", .administrators),
-        NodeVerb("outage-answers errors", "", .administrators),
         NodeVerb("failover"), NodeVerb("failover fast", "", .administrators),
         NodeVerb("failover patient", "", .administrators),
         NodeVerb("after-outage"), NodeVerb("after-outage auto", "", .administrators),

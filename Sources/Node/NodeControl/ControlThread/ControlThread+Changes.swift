@@ -75,9 +75,6 @@ struct ChangeText: Equatable {
                 orElse: "rebalancing is already paused")
         case ("rebalance", "resume"):
             self.init("rebalancing has resumed", orElse: "rebalancing was not paused")
-        case ("outage-answers", let setting):
-            let text = "outage answers are now \(setting) on all nodes"
-            self.init(text, orElse: text)
         case ("failover", let setting):
             let text = "the failover is now set to \(setting); `kiln failover` shows if it applies"
             self.init(text, orElse: text)

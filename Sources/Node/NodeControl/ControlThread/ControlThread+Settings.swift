@@ -97,22 +97,9 @@ extension ControlThread {
 
 // MARK: Outages
 
-// The settings for outages: `--outage-answers`, `--failover` and `--after-outage`.
+// The settings for outages: `--failover` and `--after-outage`.
 
 extension ControlThread {
-    private static func word(_ isSoft: Bool) -> String { isSoft ? "soft" : "errors" }
-
-    /// Replies with the cluster's setting and the answers that this node gives.
-    func describeOutageAnswers(_ request: ControlRequest) {
-        guard let topology = instance.topology else {
-            return complete(request, .unavailable(text(.noCluster)))
-        }
-        var json = header.json
-        json.add("setting", Self.word(topology.ring.answersSoftly))
-        json.add("in_force", Self.word(topology.ring.answersSoftly))
-        answer(request, json)
-    }
-
     var failover: FailoverReport { FailoverReport(instance.failoverObstacle(at: now)) }
 
     /// Replies with the setting `--failover`, and the timing that is in force.
@@ -169,16 +156,13 @@ extension ControlThread {
 
     /// The lines of `stats cluster` about outages.
     var outageStatistics: [(String, String)] {
-        Self.outageStatistics(of: cluster, instance.topology)
+        Self.outageStatistics(of: cluster)
     }
 
-    static func outageStatistics(of cluster: ClusterShared, _ topology: Topology?) -> [(
-        String, String
-    )] {
-        let answers = word(topology?.ring.answersSoftly == true)
-        return cluster.outages.use { ledger in
+    static func outageStatistics(of cluster: ClusterShared) -> [(String, String)] {
+        cluster.outages.use { ledger in
             [
-                ("outage_answers", answers), ("soft_answers", "\(ledger.earlyAnswers)"),
+                ("soft_answers", "\(ledger.earlyAnswers)"),
                 ("late_answers", "\(ledger.lateAnswers)"), ("owed_deletes", "\(ledger.count)"),
                 ("owed_deletes_total", "\(ledger.total)"),
                 ("owed_delete_overflows", "\(ledger.overflows)"),

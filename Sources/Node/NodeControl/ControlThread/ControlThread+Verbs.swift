@@ -65,9 +65,6 @@ extension ControlThread {
         case ("rebalance", _): rebalance(Array(words.dropFirst()), request)
         case ("drain", 2...3): drain(Array(words.dropFirst()), request)
         case ("weight", 3): weigh(words[1], words[2], request)
-        case ("outage-answers", 1): describeOutageAnswers(request)
-        case ("outage-answers", 2) where words[1] == "soft" || words[1] == "errors":
-            ask(.answer(softly: words[1] == "soft"), request)
         case ("failover", 1): describeFailover(request)
         case ("failover", 2) where words[1] == "fast" || words[1] == "patient":
             ask(.failOver(fast: words[1] == "fast"), request)

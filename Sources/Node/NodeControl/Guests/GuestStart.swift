@@ -32,10 +32,7 @@ package struct GuestStart: NodeStart {
         if let problem = memory?.problem {
             node.logger.warning("starting without the remembered members: \(problem)")
         }
-        if let path = cluster.configuration.dataDirectory {
-            try cluster.loadOwedDeletes(from: path, node.logger)
-        }
-        node.send(.inheritDeletes, loop: 0)
+        try cluster.inheritOwedDeletes(on: node)
         return try GuestThread.start(GuestThread(node, cluster, access, memory))
     }
 

@@ -235,7 +235,7 @@ final class GuestThread {
             ("role", "client"), ("members", "\(tables.topology?.members.count ?? 0)"),
             ("serve_lease_ms", "\(max(0, (left + 999_999) / 1_000_000))"),
         ]
-        let outages = ControlThread.outageStatistics(of: cluster, tables.topology)
+        let outages = ControlThread.outageStatistics(of: cluster)
         return (lines + node.clusterStatistics + outages)
             .map { "STAT cluster_\($0.0) \($0.1)\r\n" }.joined() + "END\r\n"
     }

@@ -12,7 +12,7 @@ internal import Synchronization
 ///     identity  name, cluster, boot ID and incarnation; replaced as one
 ///     raft/     term, vote, snapshot and log: ``RaftLogFile``
 ///
-/// After a stop it may also hold an ``OwedDeletesFile``.
+/// While deletes are owed, it also holds ``OwedDeletesFiles``.
 struct DataDirectory: ~Copyable {
     private static let identityName = "identity"
 

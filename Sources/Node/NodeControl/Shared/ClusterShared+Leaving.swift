@@ -49,32 +49,29 @@ extension ClusterShared {
         return table.ownIndex.map { table.shares[$0].share }
     }
 
-    /// Leaves the deletes that remain after ``leave(_:tend:)`` to the node's next start.
+    /// Leaves the deletes that are still owed to the node's next start; no loop may run any more.
     package func saveOwedDeletes(_ logger: Logger) {
-        restart.inherit { deletes in
-            guard !deletes.isEmpty else { return }
-            var fate = "they are lost, because the node has no --data-dir"
-            if let path = configuration.dataDirectory {
-                do throws(NodeError) {
-                    try OwedDeletesFile(in: path).write(deletes)
-                    fate = "the node sends them when it starts again"
-                } catch { fate = "they are lost: \(error)" }
-            }
-            logger.warning(
-                """
-                owed deletes could not be delivered, and \(fate); if their owner returns without \
-                them, send flush_all to remove its stale values
-                """, metadata: ["deletes": "\(deletes.count)"])
+        guard case let count = outages.use({ $0.count }), count > 0 else { return }
+        var fate = "they are lost, because the node has no --data-dir"
+        if let files = outages.files {
+            do throws(NodeError) {
+                try files.synchronize()
+                fate = "the node sends them when it starts again"
+            } catch { fate = "they are lost: \(error)" }
         }
+        logger.warning(
+            """
+            owed deletes could not be delivered, and \(fate); if their owner returns without \
+            them, send flush_all to remove its stale values
+            """, metadata: ["deletes": "\(count)"])
     }
 
-    /// Takes over the deletes that the previous process has saved in the data directory.
-    func loadOwedDeletes(from path: String, _ logger: Logger) throws(NodeError) {
-        guard let deletes = try OwedDeletesFile(in: path).take() else {
-            return logger.warning(
-                "the saved owed deletes are damaged; send flush_all to remove stale values")
-        }
-        restart.bequeath(deletes)
+    /// Takes over the deletes that earlier processes have left, and passes them to event loop 0.
+    ///
+    /// The loop gets them before its first table, so no key is served without its owed delete.
+    func inheritOwedDeletes(on node: any ControlledNode) throws(NodeError) {
+        if let files = outages.files { restart.bequeath(try files.load(node.logger)) }
+        node.send(.inheritDeletes, loop: 0)
     }
 }
 

@@ -121,7 +121,7 @@ package final class ClusterShared: Sendable {
     /// The event loops' progress on hand-offs.
     package let handOffs = Mutex(HandOffProgress())
     /// The owed deletes, and the counts of soft answers.
-    package let outages = SharedOutages()
+    package let outages: SharedOutages
     /// The progress of a restart in place.
     package let restart = SharedRestart()
     /// The event loops' item counts for this node's key ranges.
@@ -146,6 +146,8 @@ package final class ClusterShared: Sendable {
         self.guest = guest
         ranges = RangeStatistics(loops: loops)
         samples = SharedSamples(loops: loops)
+        outages = SharedOutages(
+            directory: configuration.guest?.stateDirectory ?? configuration.dataDirectory)
         self.configuration = configuration
         let keyring = try ClusterKeyring(file: configuration.keyFile)
         self.keyring = keyring

@@ -7,6 +7,14 @@ internal import Synchronization
 package final class SharedOutages: Sendable {
     private let ledger = Mutex(OutageLedger())
     private let isOwing = Atomic<Bool>(false)
+    /// Nil if the node has no directory.
+    package let files: OwedDeletesFiles?
+
+    init(directory: String?) {
+        files = directory.map { OwedDeletesFiles(in: $0) }
+        guard UnsafeSwitches.active.contains(.hasSmallLedger) else { return }
+        use { $0.bytesLimit = 16 * (OutageLedger.overheadBytes + 16) }
+    }
 
     /// True if any delete is owed.
     package var owesDeletes: Bool { isOwing.load(ordering: .acquiring) }

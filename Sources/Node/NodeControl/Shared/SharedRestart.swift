@@ -15,7 +15,7 @@ struct ClusterHandover: Sendable {
     /// The machine's uptime, in nanoseconds, at which clients were no longer read.
     var pausedAt: UInt64 = 0
     /// The deletes that the process still owed.
-    var deletes: [InheritedDelete] = []
+    var deletes: [OwedDelete] = []
     /// The encoded ``PassedEvents``, so that a fault in them cannot cost the rest of the record.
     var events: [UInt8] = []
     /// The address's bounds for groups of keys.
@@ -36,7 +36,7 @@ extension ClusterHandover: ProtobufMessage {
     mutating func visit(_ fields: inout ProtobufFields) throws(ProtobufError) {
         try fields.part(1, &succession)
         try fields.varint(2, &pausedAt)
-        try fields.parts(3, &deletes, limit: OutageLedger.bytesLimit)
+        try fields.parts(3, &deletes, limit: OutageLedger.usualBytesLimit)
         try fields.bytes(4, &events, limit: .max)
         try fields.part(5, &groups)
     }
@@ -50,7 +50,7 @@ package final class SharedRestart: Sendable {
     private let answer = Mutex<OwnRestart.Effect?>(nil)
     private let pausedAt = Atomic<Int64>(0)
     /// The owed deletes on their way from the event loops to the record, or back.
-    private let deletes = Mutex<[InheritedDelete]>([])
+    private let deletes = Mutex<[OwedDelete]>([])
     private let hasUnconfirmedChanges = Atomic(false)
     /// The encoded events on their way from the control thread to the record, or back.
     let events = Mutex<[UInt8]>([])
@@ -133,7 +133,7 @@ package final class SharedRestart: Sendable {
     }
 
     /// Adds the deletes that an event loop owes to the record for the next process.
-    package func bequeath(_ owed: [InheritedDelete]) { deletes.withLock { $0 += owed } }
+    package func bequeath(_ owed: [OwedDelete]) { deletes.withLock { $0 += owed } }
 
     // MARK: The successor
 
@@ -165,7 +165,7 @@ package final class SharedRestart: Sendable {
     }
 
     /// Calls `body` with the inherited deletes, which no other event loop then gets.
-    package func inherit(_ body: ([InheritedDelete]) -> Void) {
+    package func inherit(_ body: ([OwedDelete]) -> Void) {
         deletes.withLock { deletes in
             body(deletes)
             deletes = []

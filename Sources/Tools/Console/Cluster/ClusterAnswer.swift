@@ -262,13 +262,6 @@ struct StopPlanAnswer: ClusterAnswer {
     }
 }
 
-/// The reply to `kiln outage-answers`.
-struct OutageSettingAnswer: ClusterAnswer {
-    let setting: String
-
-    var heading: [(name: String, value: String)] { [("outage answers", printable(setting))] }
-}
-
 /// The reply to `kiln failover`.
 struct FailoverAnswer: ClusterAnswer {
     let setting, inForce: String

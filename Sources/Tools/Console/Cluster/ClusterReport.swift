@@ -25,8 +25,6 @@ public struct ClusterReport: Report {
         public static let locks = Kind(answer: LocksAnswer.self, hasHead: true)
         /// `kiln rebalance`.
         public static let rebalancing = Kind(answer: RebalancingAnswer.self, hasHead: true)
-        /// `kiln outage-answers`.
-        public static let outageAnswers = Kind(answer: OutageSettingAnswer.self)
         /// `kiln failover`.
         public static let failover = Kind(answer: FailoverAnswer.self)
         /// `kiln backup`.

@@ -14,7 +14,7 @@ struct Founders {
 extension ClusterPlan {
     /// The options that matter only while a cluster is created.
     static let foundingOptions = [
-        "bootstrap-expect", "after-outage", "backup", "follow", "outage-answers", "placement",
+        "bootstrap-expect", "after-outage", "backup", "follow", "placement",
         "without-quorum", "client-hash", "failover",
     ]
 

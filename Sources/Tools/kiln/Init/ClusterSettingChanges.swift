@@ -6,7 +6,7 @@ struct ClusterSettingChanges {
 
     /// The values that a cluster has if its founders set none.
     private static let defaults = [
-        "after-outage": "auto", "follow": "on", "outage-answers": "soft", "failover": "fast",
+        "after-outage": "auto", "follow": "on", "failover": "fast",
     ]
 
     init(from old: [Setting], to new: [Setting]) {

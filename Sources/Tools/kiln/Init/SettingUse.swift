@@ -48,7 +48,7 @@ enum SettingUse {
             .ignored,
             [
                 "daemon", "lock-memory", "disable-cas", "enable-largepages", "slab-min-size",
-                "slab-growth-factor", "napi-ids",
+                "slab-growth-factor", "napi-ids", "outage-answers",
             ]
         ),
     ]

@@ -172,6 +172,8 @@ final class ClusterConnection {
     var readsAt: Int64?
     /// True if the client uses the binary protocol.
     var isBinary = false
+    /// The keys of the reads that were dispatched since the last write was.
+    var readKeys: [Int] = []
     /// The value that is being received into storage.
     var upload: ClientUpload?
     /// The flush that the connection's next command waits for.

@@ -24,6 +24,8 @@ final class ClusterMemory: NearHost {
     var flash: ClusterFlash?
     /// The deletes that the process owes.
     var outages = OutageLedger()
+    /// The contents of each loop's file of owed deletes.
+    var owedFiles = Array(repeating: [OwedDelete](), count: WholeCluster.loopsPerNode)
     /// The clients' flushes in flight, and the observer's records of them.
     var flushes = PendingFlushes()
     var clientFlushes: [ClientFlush] = []

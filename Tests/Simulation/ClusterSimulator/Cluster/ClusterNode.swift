@@ -37,6 +37,8 @@ final class ClusterNode {
     var lastVoters: [NodeID] = []
     /// The files in which items survive a restart.
     var keeper = ItemKeeper()
+    /// The deletes in the files that the last process has left.
+    var owedDeletes: [OwedDelete] = []
     /// The disk for evicted values, in a run with flash.
     var flash: ClusterFlash?
     /// The state that waits for the next process, during a restart in place.
@@ -110,6 +112,8 @@ final class ClusterProcess {
     var arrival: ClusterArrival?
     var restart = ProcessRestart()
     var stop: ProcessStop?
+    /// The number of times that the process has asked for its owed flushes, and the next time.
+    var owedFlushes: (round: Int, next: Int64) = (0, 0)
     /// The number of hand-offs that this process has proposed as leader in one table epoch.
     var proposedHandOffs: (epoch: UInt64, count: Int) = (0, 0)
     /// Writes that are not on disk yet.

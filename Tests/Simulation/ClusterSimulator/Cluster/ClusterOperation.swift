@@ -70,6 +70,10 @@ final class ClusterOperation {
     var isAnswered = false
     /// True if the client got a soft answer although no node had executed the operation.
     var isAnsweredSoftly = false
+    /// True for an `add` whose connection has read its key since its last forwarded write.
+    var mayBeFill = false
+    /// True if its node's clock has leapt while the write was pending.
+    var isMistimed = false
     /// The write's state when its client gave up; nil if the client has not.
     var abandonment: Abandonment?
     /// The machine that sends this delete because it owes it; nil for a client's command.

@@ -25,7 +25,8 @@ extension WholeCluster {
         case 16..<20:
             // A read must not see a write that follows it.
             let read: ClusterOperation.Kind = choices.chance(permille: 500) ? .gets : .metaGet
-            return [make(read, key, number), make(.set, key, number)]
+            let write: ClusterOperation.Kind = choices.chance(permille: 700) ? .set : .add
+            return [make(read, key, number), make(write, key, number)]
         case 20..<28:
             let chosen = (0..<choices.within(2...6)).map { _ in choices.below(keys.count) }
             return makeRetrieval(choices.chance(permille: 500) ? .get : .gets, chosen, number)
@@ -100,6 +101,7 @@ extension WholeCluster {
         case 0, 1: .metaSet
         case 2: .metaDelete
         case 3 where !isCounter(key): .append
+        case 4: .delete
         default: .set
         }
     }

@@ -9,15 +9,15 @@ import Primitives
 
 extension WholeCluster {
     /// Asks a node to flush everything or one prefix, for the operator or for a client.
-    mutating func flush(_ prefix: String?, at index: Int, for client: ClientFlush? = nil)
-        throws(Finding)
-    {
+    mutating func flush(
+        _ prefix: String?, at index: Int, for client: ClientFlush? = nil, owed: OwedFlush? = nil
+    ) throws(Finding) {
         let bytes = prefix.map { Array($0.utf8) }
         steward.flushes.append(
             ClusterSteward.Flush(
                 ticket: steward.nextTicket, began: world.now,
                 keys: keys.indices.filter { keys[$0].starts(with: bytes ?? []) },
-                isOfPrefix: prefix != nil, client: client))
+                isOfPrefix: prefix != nil, client: client, owed: owed))
         world.note("flush \(prefix ?? "all") at \(nodes[index].name)")
         try ask(bytes.map { .flushPrefix($0) } ?? .flush, at: index)
     }

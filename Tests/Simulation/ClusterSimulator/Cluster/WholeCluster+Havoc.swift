@@ -19,6 +19,8 @@ struct ClusterSteward {
         var isOfPrefix: Bool
         /// The client's command, unless the operator asked for the flush.
         var client: ClientFlush?
+        /// Set if the flush stands for owed deletes.
+        var owed: OwedFlush?
     }
 
     /// The names of nodes whose disks were lost, which never return.
@@ -140,6 +142,7 @@ extension WholeCluster {
         if loss.tornBytes > 0 { world.coverage.add(.tornWrites) }
         node.keeper.close(
             process.items, node.machine.clock, at: world.now, isRebooting: losingPower)
+        leaveOwedDeletes(of: process, on: node, isLost: losingPower)
         node.lastVoters = process.control.raft.configuration.voters
         node.process = nil
         world.note("\(node.name) stops\(losingPower ? " and loses power" : "")")
@@ -262,9 +265,6 @@ extension WholeCluster {
         case 85..<95:
             // Request a new epoch, as a node does when its version counter runs out.
             try ask(.newEpoch, at: index)
-        case 990..<993:
-            let isSoft = nodes[index].process?.table?.topology.ring.answersSoftly == true
-            try ask(.answer(softly: !isSoft), at: index)
         case 993..<995: try ask(.afterOutage(pool.drawSetting()), at: index)
         case 995...:
             try ask(
@@ -373,6 +373,7 @@ extension WholeCluster {
             return
         }
         if let client = flush.client { end(client, hasSucceeded: true) }
+        if let owed = flush.owed { end(owed) }
         world.coverage.add(flush.isOfPrefix ? .prefixFlushesDone : .flushesDone)
         // A prefix flush does not create a new table.
         ledger.flushed(flush.keys, began: flush.began, epoch: flush.isOfPrefix ? 0 : epoch)

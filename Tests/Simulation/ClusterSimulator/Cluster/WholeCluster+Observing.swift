@@ -119,7 +119,7 @@ extension WholeCluster {
         world.note(
             "\(node.name).\(loop.number) executes \(operation.brief): "
                 + "\(String(describing: before)) -> \(String(describing: after))")
-        try judgeSoftness(ofExecuting: operation, execution, loop)
+        try judgeSoftness(ofExecuting: operation, execution)
         try judgeTime(operation, before, after, loop)
         try judgeReturn(executing: operation, loop)
         countKept(operation.key, before, after, process)
@@ -258,7 +258,7 @@ extension WholeCluster {
         case .restartStageEnded(let stage): try noteEnd(of: stage, loop, process)
         case .admitted:
             process.items.recordOwner(process.control.identity.cluster, bootID: process.bootID)
-        case .handOff, .sentHandOffBytes, .copyEnded, .copiesRecalled: break
+        case .handOff, .sentHandOffBytes, .copyEnded, .copiesRecalled, .owed, .stillOwed: break
         }
     }
 

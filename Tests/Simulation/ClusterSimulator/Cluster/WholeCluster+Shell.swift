@@ -73,6 +73,7 @@ extension WholeCluster {
         let process = ClusterProcess(
             control, memory, items, machine: index, bootID: node.machine.bootID)
         node.process = process
+        inheritOwedDeletes(on: node)
         world.note("\(node.name) starts, boot ID \(process.bootID), \(node.id)")
         world.schedule(
             .tick(machine: index, bootID: process.bootID),

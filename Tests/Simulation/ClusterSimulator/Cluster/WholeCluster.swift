@@ -114,10 +114,7 @@ struct WholeCluster {
         let count = Int(draw.within(4...16))
         keys = (0..<count).map { Array("key-\($0)".utf8) }
         hashes = keys.map { KeyHash(of: $0.span.bytes) }
-        var (ring, outages) = (
-            Self.drawRing(&draw, keys: count), SeededGenerator(seed: options.seed, purpose: 60)
-        )
-        ring.answersSoftly = outages.chance(permille: 600)
+        var ring = Self.drawRing(&draw, keys: count)
         ring.failsOverFast = options.failsOverFast
         following = FollowPlan(options)
         following.prepare(&ring, movesItems: settings.movesItems)
@@ -289,6 +286,7 @@ struct WholeCluster {
         guard until <= world.now else {
             return world.schedule(action, after: until - world.now + 1)
         }
+        try payOwedFlushes(on: index)
         if nodes[index].guest != nil { return try tickGuest(nodes[index], action) }
         try step(.tick, on: index)
         try continueStop(of: index)

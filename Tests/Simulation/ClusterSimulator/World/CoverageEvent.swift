@@ -33,7 +33,8 @@ public enum CoverageEvent: Int, CaseIterable, Sendable {
     case refusedBehind, refusedExpired, refusedWithheld, refusedMoved, timeQuestions
     case cutOffs, framesOfSeveralKeys, controlsStarved
     case readsJoined, forwardsSentAgain, peersHeld, commandsRunPaused
-    case softAnswers, lateAnswers, oldValuesDeleted, newValuesSpared, touchedValuesSpared
+    case softAnswers, lateAnswers, oldValuesDeleted, newValuesSpared, fillsNotStored
+    case failedWritesOwed, owedFlushesDone, deletesLoaded, longOutages
     case slowReplies, returnsAwaited
     case abandonedValuesRefused, abandonedValuesFollowed
     case addressesClosed, addressesReopened, commandsAtReopened, failovers, droppedWritesRead
@@ -169,7 +170,8 @@ extension CoverageEvent {
         .commandsQueued, .queuedRefused, .roundsSuspended, .recalls, .recallsSpared,
         .nearFetches, .nearReads, .knownMisses, .ownCopiesReleased, .copiesReleased,
         .copiesUnprofitable, .directoriesFull, .leasesWithheld, .nearCopiesExpired,
-        .softAnswers, .lateAnswers, .oldValuesDeleted, .newValuesSpared, .touchedValuesSpared,
+        .softAnswers, .lateAnswers, .oldValuesDeleted, .newValuesSpared, .fillsNotStored,
+        .failedWritesOwed, .owedFlushesDone, .deletesLoaded,
         .slowReplies, .returnsAwaited, .owedDeletesDrilled,
         .abandonedValuesRefused, .abandonedValuesFollowed,
         .addressesClosed, .addressesReopened, .commandsAtReopened, .failovers, .droppedWritesRead,
@@ -204,5 +206,6 @@ extension CoverageEvent {
     public static let guests: [CoverageEvent] = [
         .guestsStarted, .guestsCloned, .guestsKilled, .guestsStopped, .guestsPaused,
         .guestLinksLost, .guestCopies, .guestsInterrupted, .tunnelsOpened, .prefixRecalls,
+        .longOutages,
     ]
 }

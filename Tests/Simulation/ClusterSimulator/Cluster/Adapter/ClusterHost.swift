@@ -42,7 +42,12 @@ final class ClusterHost: RouterHost {
     func use(_ body: (inout HandOffProgress) -> Void) { body(&memory.progress) }
 
     func notify(_ news: RouterEvent) {
-        if case .copyEnded(let hash) = news { RegionMirror.endCopies(of: hash, in: memory.regions) }
+        switch news {
+        case .copyEnded(let hash): RegionMirror.endCopies(of: hash, in: memory.regions)
+        case .owed(let delete): memory.owedFiles[loop].append(delete)
+        case .stillOwed(let deletes): memory.owedFiles[loop] = deletes
+        default: break
+        }
         self.news.append(news)
     }
 

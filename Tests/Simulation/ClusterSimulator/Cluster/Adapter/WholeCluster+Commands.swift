@@ -32,7 +32,12 @@ extension WholeCluster {
         let floor = operation.floor
         // A line that changes its keys waits for flushes as a whole, before its first key.
         if !connection.isInLine || operation.isPlainRead { noteEarlierFlushes(of: operation, loop) }
-        if connection.isUploading { return try finishUpload(operation, connection, loop) }
+        if connection.isUploading {
+            try finishUpload(operation, connection, loop)
+            // An upload that waits for a flush is read again.
+            if connection.waiting.first !== operation { noteReceived(operation, by: loop) }
+            return
+        }
         let isPart = connection.isInLine || operation.keysBehind > 0
         (operation.isPart, operation.isBehindFlush) = (isPart, !loop.knownFlushes.isEmpty)
         let end = ClusterEnd.client(connection)
@@ -44,6 +49,7 @@ extension WholeCluster {
             operation.floor = floor
             return waitForAdmission(operation, connection, loop)
         }
+        noteReceived(operation, by: loop)
         connection.isInLine = operation.keysBehind > 0
         guard connection.isOpen, operation.isRetrieval, isPart ? !connection.isInLine : isAnswered
         else { return }
@@ -174,6 +180,7 @@ extension WholeCluster {
         if case .copy = route {
             seen = loop.shard(of: shard).peek(key, notBefore: .lowest, at: loop.clocks)
         }
+        if case .client(let connection) = end { connection.noteDispatch(of: operation) }
         if case .client(let connection) = end, !regions.isEmpty {
             region = regions[connection.client % regions.count]
         }

@@ -70,6 +70,7 @@ extension WholeCluster {
                 settings: settings, seed: 0, at: now, effects: &effects)
             node.process = ClusterProcess(idle, memory, items, machine: node.index, bootID: bootID)
         } catch { throw Finding("a guest starts", "\(node.name): \(error)") }
+        inheritOwedDeletes(on: node)
         world.note("guest \(node.name) starts, \(node.id)")
         world.schedule(.tick(machine: node.index, bootID: bootID), after: 1_000_000)
     }
@@ -263,6 +264,7 @@ extension WholeCluster {
             try awaitGuests()
             try drillNetwork(of: guest)
             try drillFlushes(of: guest)
+            if havoc.chance(permille: 500) { try cutOffForLong(guest) }
         }
         for node in nodes.guests {
             node.guest?.isRetired = true

@@ -91,7 +91,9 @@ extension WholeCluster {
                 let owed = process(home)?.memory.outages
             else { return }
             world.coverage.add(.abandonedValuesFollowed)
-            guard !owed.contains(hashes[write.key]) else { return }
+            guard !owed.owes(keys[write.key], hashes[write.key]), owed.forgotten == 0 else {
+                return
+            }
             throw Finding(
                 "a delete follows a value whose client has given up", "\(write.brief) stays")
         case nil: break

@@ -1,16 +1,14 @@
-// Checks soft answers and owed deletes:
+// Checks the replies that no owner has given:
 //
-// - A write that is told that it was not stored is not executed, neither before nor afterwards.
-// - Its key's old value is not read through the same process, and not through any node once that
-//   process no longer owes the delete. For a `cas` that is the value with its CAS unique.
-// - An owed delete for a `touch` leaves no older item that outlives it.
+// - Only a `set`, a `delete`, a fill and a write with `noreply` get one that is not an error.
+// - A write that is told that it was not stored is not executed afterwards, and only a fill before.
 // - A write that no node executed is acknowledged only after a delete of its key at an owner.
-// - A healed cluster owes nothing.
+//
+// `WholeCluster+Debts` checks that the old values go.
 
 import MemcacheProtocol
 import Primitives
 import Routing
-import Storage
 
 /// The observer's record of soft answers and of the deletes that they have caused.
 struct SoftAnswerLedger {
@@ -21,19 +19,28 @@ struct SoftAnswerLedger {
         let began: Int64
         /// The only version that must go, if the write had a CAS unique.
         let version: UInt64?
+        let deletes: Bool
         let machine: Int
         var bootID: UInt64
-        /// True if a `noreply` write ended after an owner had executed this node's delete.
-        ///
-        /// Its client cannot tell a late answer, which leaves nothing owed, from an early one.
-        let mayBeDelivered: Bool
+        /// True if the write is known to have had an early answer, which promises the delete.
+        var isPromised = false
         /// True if the node's clock has leapt since, so that it overstates the write's age.
         ///
         /// The owner may then spare the old value as one that was written later.
         var isMistimed = false
+
+        init(of write: ClusterOperation, on machine: Int, bootID: UInt64) {
+            (key, began, version) = (write.key, write.began, write.requiredVersion)
+            (deletes, self.machine, self.bootID) = (write.deletes, machine, bootID)
+            isMistimed = write.isMistimed
+        }
     }
 
     var debts: [Debt] = []
+    /// The sets and deletes that a loop has read, until it has finished with them.
+    var pending: [(write: ClusterOperation, loop: LoopAddress)] = []
+    /// True while a drill needs owed deletes to survive a crash.
+    var isDrilling = false
     /// The time at which an owner last executed an owed delete, by key and sending machine.
     var deletedAt: [Int: [Int: Int64]] = [:]
     /// The number of soft answers that clients have received, by machine and boot ID.
@@ -46,6 +53,7 @@ struct SoftAnswerLedger {
         for index in debts.indices where debts[index].machine == machine {
             debts[index].isMistimed = true
         }
+        for (write, loop) in pending where loop.machine == machine { write.isMistimed = true }
     }
 }
 
@@ -57,7 +65,7 @@ extension WholeCluster {
         let text = String(decoding: payload, as: UTF8.self)
         let words = text.dropLast().split(separator: " ")
         guard words.count > 1, words[0] == "md",
-            words.dropFirst(2).allSatisfy({ "CWYZ".contains($0.prefix(1)) }),
+            words.dropFirst(2).allSatisfy({ "CWY".contains($0.prefix(1)) }),
             let key = keys.indices.first(where: { words[1] == "key-\($0)" })
         else {
             throw Finding("frames say what their clients said", text)
@@ -73,7 +81,7 @@ extension WholeCluster {
 
     /// Checks that a command may still be executed, and records it if it is an owed delete.
     mutating func judgeSoftness(
-        ofExecuting operation: ClusterOperation, _ execution: ClusterExecution, _ loop: ClusterLoop
+        ofExecuting operation: ClusterOperation, _ execution: ClusterExecution
     ) throws(Finding) {
         guard !operation.isAnsweredSoftly else {
             throw Finding(
@@ -81,17 +89,8 @@ extension WholeCluster {
         }
         guard let debtor = operation.debtor else { return }
         softAnswers.deletedAt[operation.key, default: [:]][debtor] = world.now
-        guard let before = execution.before else { return }
+        guard execution.before != nil else { return }
         world.coverage.add(execution.after == nil ? .oldValuesDeleted : .newValuesSpared)
-        let flags = operation.sent.command.meta
-        let start = operation.began - (flags.sparedAge?.wholeNanoseconds ?? 0) * 11 / 10
-        guard execution.after != nil, let seconds = flags.sparedExptime, seconds > 0,
-            ledger.timeOfWriting(before) ?? .max < start
-        else { return }
-        world.coverage.add(.touchedValuesSpared)
-        guard execution.expiry ?? .never > Expiry(after: seconds, from: loop.clock) else { return }
-        throw Finding(
-            "a touch that shortens a life ends the item", "\(operation.brief) spares \(before)")
     }
 
     /// Checks the reply to a write, and returns false if ``PromiseLedger`` must check it too.
@@ -99,33 +98,37 @@ extension WholeCluster {
         _ reply: ClusterReply, to operation: ClusterOperation, over connection: ClusterConnection,
         before later: [ClusterOperation]
     ) throws(Finding) -> Bool {
-        guard operation.hasSoftAnswer, [.done, .miss, .unmet].contains(reply) else { return false }
+        var debt = SoftAnswerLedger.Debt(
+            of: operation, on: connection.machine, bootID: connection.bootID)
+        // A process that has ended has passed on its debts, or has lost them.
+        let isRunning = outageLedger(connection.machine, connection.bootID) != nil
+        if isRunning, reply == .unknown, [.append, .cas, .fill].contains(operation.kind) {
+            softAnswers.debts.append(debt)
+        }
+        guard operation.isWrite, [.done, .miss, .unmet].contains(reply) else { return false }
         guard operation.executions == 0 else {
-            guard reply != .done && operation.hasWritten else { return false }
-            // Only an `add` is told so, once its item is gone with its owner.
-            guard operation.kind == .add else {
-                throw Finding("what is not stored was not executed", operation.brief)
-            }
-            try requireDelete(after: operation)
-            return false
+            guard reply != .done, operation.hasWritten, !operation.mayBeFill else { return false }
+            throw Finding("what is not stored was not executed", operation.brief)
         }
         guard !operation.isBackedUp || operation.deletes else {
             throw Finding("a backed-up key gets no invented answer", operation.brief)
         }
+        guard operation.isUnconditional || operation.mayBeFill || operation.hasNoReply else {
+            throw Finding(
+                "a reply is true, or it is an error", "\(operation.brief) is told \(reply)")
+        }
         try count(operation, connection)
         (operation.isAnswered, operation.isAnsweredSoftly) = (true, true)
         // A `noreply` write is told nothing either way, whereas a quiet one is told if it fails.
-        let isAcknowledged = operation.deletes || reply == .done && !operation.hasNoReply
+        let isAcknowledged = (operation.deletes || reply == .done) && !operation.hasNoReply
         let deletedAt = softAnswers.deletedAt[operation.key]?[connection.machine]
-        let debt = SoftAnswerLedger.Debt(
-            key: operation.key, began: operation.began, version: operation.requiredVersion,
-            machine: connection.machine, bootID: connection.bootID,
-            mayBeDelivered: operation.hasNoReply && deletedAt ?? -1 >= operation.began)
-        let isOwed = operation.kind != .add && operation.kind != .touch
+        // Its client cannot tell a late answer, which leaves nothing owed, from an early one.
+        debt.isPromised = !operation.hasNoReply || deletedAt ?? -1 < operation.began
+        let isOwed = !operation.mayBeFill && (debt.deletes || !ledger.wasBackedUp[debt.key])
         for next in later where isOwed && next.key == operation.key { next.floor.raise(to: debt) }
         guard isAcknowledged else {
-            world.coverage.add(.softAnswers)
-            if isOwed { softAnswers.debts.append(debt) }
+            world.coverage.add(operation.mayBeFill ? .fillsNotStored : .softAnswers)
+            if isOwed && isRunning { softAnswers.debts.append(debt) }
             return true
         }
         guard operation.isUnconditional else {
@@ -167,42 +170,9 @@ extension WholeCluster {
             - softAnswers.received[key, default: 0]
     }
 
-    private func outageLedger(_ machine: Int, _ bootID: UInt64) -> OutageLedger? {
+    func outageLedger(_ machine: Int, _ bootID: UInt64) -> OutageLedger? {
         process(LoopAddress(machine: machine, bootID: bootID, loop: 0))?.loops[0].host.memory
             .outages
-    }
-
-    /// Forbids a command that reaches a node to see the old values of writes that were not stored.
-    mutating func applyDebts(to operation: ClusterOperation, over connection: ClusterConnection) {
-        guard !softAnswers.debts.isEmpty else { return }
-        var remaining: [SoftAnswerLedger.Debt] = []
-        for debt in softAnswers.debts {
-            // A process that has ended has lost its owed deletes.
-            guard let owed = outageLedger(debt.machine, debt.bootID) else { continue }
-            let isOwed = owed.contains(hashes[debt.key])
-            guard isOwed || !debt.isMistimed else { continue }
-            if isOwed {
-                remaining.append(debt)
-            } else {
-                ledger.settled(debt)
-            }
-            let isHome = debt.machine == connection.machine && debt.bootID == connection.bootID
-            if debt.key == operation.key && (isHome || !isOwed) {
-                operation.floor.raise(to: debt)
-            }
-        }
-        softAnswers.debts = remaining
-    }
-
-    /// Checks that a healed cluster delivers all owed deletes.
-    mutating func judgeDebts() throws(Finding) {
-        func debtor() -> ClusterNode? {
-            nodes.withGuests.first { $0.process?.loops[0].host.owesDeletes == true }
-        }
-        let end = world.now + 1_000_000_000
-        while debtor() != nil, world.now < end { try run(until: world.now + 10_000_000) }
-        guard let node = debtor() else { return }
-        throw Finding("a healed cluster owes no deletes", "\(node.name) does")
     }
 }
 
@@ -213,6 +183,14 @@ extension PromiseLedger.Floor {
     }
 }
 
+extension ClusterConnection {
+    /// Records a command that this connection's node does not serve itself.
+    func noteDispatch(of operation: ClusterOperation) {
+        operation.mayBeFill = operation.kind == .add && readKeys.contains(operation.key)
+        readKeys = operation.isWrite ? [] : readKeys + [operation.key]
+    }
+}
+
 extension ClusterOperation {
     /// The CAS unique that a `cas` or a fill requires.
     fileprivate var requiredVersion: UInt64? {
@@ -220,8 +198,8 @@ extension ClusterOperation {
         return sent.command.verb == .cas ? sent.command.number : sent.command.meta.compareCAS
     }
 
-    /// True for a write that may get a soft answer, except `gat`, which is checked as a read.
-    fileprivate var hasSoftAnswer: Bool {
+    /// True for a write whose reply is checked here; `gat` is checked as a read.
+    fileprivate var isWrite: Bool {
         switch kind {
         case .set, .add, .append, .cas, .delete, .increment, .metaSet, .metaDelete, .touch, .fill:
             true
@@ -232,5 +210,7 @@ extension ClusterOperation {
     }
 
     /// True for a classic command with `noreply`.
-    fileprivate var hasNoReply: Bool { isQuiet && !isBinary && kind != .metaSet }
+    fileprivate var hasNoReply: Bool {
+        isQuiet && !isBinary && kind != .metaSet && kind != .metaDelete
+    }
 }

@@ -1,5 +1,6 @@
 // A drill: a node cannot reach a key's owner and owes it a delete. The delete spares some items, so
 // each case makes the old value look newer or exempt in another way. It must be removed anyway.
+// A write that needs the owner's answer gets an error instead, and leaves the item alone.
 
 import ControlPlane
 import Placement
@@ -9,9 +10,10 @@ import Routing
 extension WholeCluster {
     /// The events while the delete is owed.
     private enum SparingCase: CaseIterable {
-        case matchingCAS, shorteningTouch
-        /// A `touch` that spares the item is followed by a `set`.
-        case secondTarget
+        /// The write is one that owes nothing.
+        case leftAlone
+        /// A near node has a copy of the value.
+        case copiedValue
         /// Another client appends to the value while a `delete` waits.
         case appendedValue
         /// The items move to nodes that have stored other items since the writes.
@@ -21,9 +23,8 @@ extension WholeCluster {
     /// A time after which an owner can tell that a write is later than an owed delete.
     private static let distinctTime: Int64 = 100_000_000
 
-    /// Runs each case once, if the cluster gives soft answers.
+    /// Runs each case once.
     mutating func oweDeletes() throws(Finding) {
-        guard pool.table?.ring.answersSoftly == true else { return }
         for sparing in SparingCase.allCases where sparing != .movedItems || settings.movesItems {
             // The first node is never drained, so that some node always owns the keys.
             let owners = nodes.indices.dropFirst(sparing == .movedItems ? 1 : 0)
@@ -45,16 +46,17 @@ extension WholeCluster {
         }
         let owed = servedKeys(of: owner).prefix(sparing == .movedItems ? keys.count / 2 : 1)
         for key in owed {
-            _ = try carryOut(.set, key, at: debtor, loop: 0)
+            _ = try carryOut(.set, key, at: debtor, loop: 0, seconds: 0)
             _ = try carryOut(.gets, key, at: debtor, loop: 0)
         }
         // The delete must also end the copy of a near node that the debtor knows nothing about.
         let holder = nodes.first {
             ![owner, debtor].contains($0.index) && $0.process?.memory.regions.isEmpty == false
         }
-        if sparing == .secondTarget, let holder, let key = owed.first {
+        if sparing == .copiedValue, let holder, let key = owed.first {
             _ = try isCopied(key, to: holder.index)
         }
+        let epoch = topologies.keys.max()
         let links = try blockLinks(of: debtor) { $0.receiver == owner }
         var writes: [ClusterOperation] = []
         for key in owed { writes.append(try write(key, through: debtor, to: owner, sparing)) }
@@ -62,6 +64,11 @@ extension WholeCluster {
         for link in links { link.isBlocked = false }
         try run(atMost: Self.outagePatience) {
             writes.allSatisfy(\.isAnswered) && $0.nodes[debtor].process?.memory.outages.count == 0
+        }
+        if sparing == .leftAlone, let write = writes.first, write.executions == 0 {
+            let (read, reply) = try carryOut(.gets, write.key, at: owner)
+            guard reply == .miss, epoch == topologies.keys.max() else { return }
+            throw Finding("an error leaves the item alone", "\(read.brief) after \(write.brief)")
         }
         for write in writes where write.isAnsweredSoftly {
             world.coverage.add(.owedDeletesDrilled)
@@ -81,13 +88,15 @@ extension WholeCluster {
         _ key: Int, through debtor: Int, to owner: Int, _ sparing: SparingCase
     ) throws(Finding) -> ClusterOperation {
         switch sparing {
-        case .matchingCAS: return try carryOut(.cas, key, at: debtor, loop: 0).operation
-        case .shorteningTouch:
-            return try carryOut(.touch, key, at: debtor, loop: 0, seconds: 30).operation
-        case .secondTarget:
-            _ = try carryOut(.touch, key, at: debtor, loop: 0, seconds: 0)
+        case .leftAlone:
+            let kind = pool.random.pick([
+                ClusterOperation.Kind.cas, .touch, .add, .append, .increment,
+            ])
+            return try carryOut(
+                kind ?? .cas, key, at: debtor, loop: 0, seconds: 30, patience: Self.outagePatience
+            ).operation
+        case .copiedValue, .movedItems:
             return try carryOut(.set, key, at: debtor, loop: 0).operation
-        case .movedItems: return try carryOut(.set, key, at: debtor, loop: 0).operation
         case .appendedValue:
             // The drill client appends, so the first of the stopped clients deletes.
             guard let connection = connect(0, to: debtor, loop: 0) else {

@@ -37,7 +37,7 @@ extension WholeCluster {
         guard case .leaving(let paidAt?)? = process.stop else { return }
         for debt in softAnswers.debts
         where debt.machine == node.index && debt.bootID == process.bootID && debt.began > paidAt
-            && !debt.mayBeDelivered && process.memory.outages.contains(hashes[debt.key])
+            && debt.isPromised && process.memory.outages.contains(hashes[debt.key])
         {
             throw Finding(
                 "an orderly stop drops no owed delete", "\(node.name) owes key-\(debt.key)")

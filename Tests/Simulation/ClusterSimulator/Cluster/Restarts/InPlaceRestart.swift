@@ -32,7 +32,7 @@ struct Handover {
     var succession: Succession
     let pausedAt: Int64
     let connections: [ClusterConnection]
-    let deletes: [InheritedDelete]
+    let deletes: [OwedDelete]
     let groups: GroupBounds
     /// For the observer: the writes whose old values the successor must delete.
     let debts: [SoftAnswerLedger.Debt]

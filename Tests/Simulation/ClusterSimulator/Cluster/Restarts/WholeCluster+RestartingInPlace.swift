@@ -159,11 +159,12 @@ extension WholeCluster {
         }
         let isOwn = { (debt: SoftAnswerLedger.Debt) in
             debt.machine == node.index && debt.bootID == process.bootID
+                && process.memory.outages.forgotten == 0
         }
         var handover = Handover(
             succession: succession, pausedAt: process.restart.pausedAt,
             connections: process.loops.flatMap { $0.detachClients() },
-            deletes: process.loops.flatMap { RouterRestart.owedDeletes(of: $0.router) },
+            deletes: process.loops.flatMap { $0.router.owedDeletes },
             groups: process.memory.outages.groups, debts: softAnswers.debts.filter(isOwn),
             softAnswers: unreceivedSoftAnswers(of: process, on: node.index))
         // A closed TLS connection has the same effect as a client that waited too long.
@@ -209,7 +210,7 @@ extension WholeCluster {
         }
         finishLoading(process, on: node)
         process.memory.outages.groups = handover.groups
-        RouterRestart.inherit(handover.deletes, at: clock(of: node.index), &process.loops[0].router)
+        process.loops[0].router.inherit(handover.deletes, at: clock(of: node.index))
         softAnswers.inherited[[UInt64(node.index), process.bootID]] = handover.softAnswers
         world.coverage.add(.deletesInherited, UInt64(handover.deletes.count))
         for var debt in handover.debts {
@@ -242,7 +243,7 @@ extension WholeCluster {
     private func judgeStop(of node: ClusterNode, _ process: ClusterProcess) throws(Finding) {
         let now = clock(of: node.index)
         if process.memory.outages.count > 0,
-            process.loops.allSatisfy({ RouterRestart.owedDeletes(of: $0.router).isEmpty })
+            process.loops.allSatisfy({ $0.router.owedDeletes.isEmpty })
         {
             throw Finding("a successor inherits the owed deletes", node.name)
         }

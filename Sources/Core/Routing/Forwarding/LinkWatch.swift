@@ -19,16 +19,12 @@ struct LinkWatch: Sendable {
 
     /// The time for which a reply has been awaited and nothing has arrived.
     private(set) var silence = Interval.zero
-    /// True if the peer gets no requests until it is heard again.
-    var isSilent = false
     /// True if a reply is awaited even without requests, because the link may be dead.
     var isDoubted = false
     /// True if the next probe is due at once.
     var isUrgent = false
     /// The last time at which the silence suggested a lost packet.
     private(set) var lastSilent = Instant.distantPast
-    /// The time until which the silence is put down to this node's own network.
-    var excusedUntil: Instant?
     private var hasAlarmed = false
     private var lastCheck: Instant?
     private var lastProbe = Instant.distantPast
@@ -37,16 +33,15 @@ struct LinkWatch: Sendable {
     /// Records that bytes have arrived.
     mutating func hear() {
         silence = .zero
-        isSilent = false
         isDoubted = false
         isUrgent = false
         hasAlarmed = false
         lastCheck = nil
     }
 
-    /// Updates the silence; `isAwaited` is true if requests are in flight.
+    /// Updates the silence; `isAwaited` is true if requests are in flight, or were given up.
     mutating func check(isAwaited: Bool, at now: Instant) {
-        guard isAwaited || isSilent || isDoubted else { return hear() }
+        guard isAwaited || isDoubted else { return hear() }
         if let lastCheck {
             silence += min(now - lastCheck, Self.longestStep)
             if silence >= Self.lossSilence { lastSilent = now }
@@ -70,11 +65,6 @@ struct LinkWatch: Sendable {
         hasAlarmed = true
         return true
     }
-
-    var isExcused: Bool { excusedUntil != nil }
-
-    /// True if the watch must go on, even in a loop that otherwise watches no links.
-    var isUnsettled: Bool { isSilent || isDoubted || isExcused }
 
     /// True if no reply is awaited.
     var isIdle: Bool { !isDoubted && lastCheck == nil }

@@ -78,27 +78,27 @@ extension Forwarder {
     mutating func continueSlowReplies(_ responder: inout Responder) {
         guard now >= faults.nextSlowCheck else { return }
         faults.nextSlowCheck = now + LinkWatch.checkInterval / 2
-        // A write that was not sent is answered after 0.4 s, and only a delete waits longer.
-        var writes = responder.waits.parked[.delete].map { (request: $0.request, isLost: true) }
+        // Of the writes that were not sent, only a delete can wait for longer than clients do.
+        var writes = responder.waits.parked[.lateAnswer].map { (request: $0.request, isLost: true) }
         writes += responder.waits.parked[.owner].filter {
-            $0.request.verb == .delete && $0.answer != nil
+            $0.request.verb == .delete && $0.write != nil
         }
         .map { ($0.request, false) }
         for case let link? in links.places {
             guard let open = link.pointee.state.open,
-                open.pointee.watch.isSilent || open.pointee.watch.isExcused
+                link.pointee.health.isSilent || link.pointee.health.isExcused
             else { continue }
-            let isLost = open.pointee.watch.silence >= Outage.deleteWait
+            let isLost = open.pointee.watch.silence >= Timing.fastFailover
             open.pointee.forEach { if $0.line >= 0 { writes.append(($0, isLost)) } }
         }
         let doubtful = faults.hasBackups ? doubtfulWrites() : []
         if faults.hasBackups {
             writes += backedUpWrites(responder).map {
-                ($0, now - $0.beganAt >= Outage.deleteWait)
+                ($0, now - $0.beganAt >= Timing.fastFailover)
             }
         }
         faults.hasSlowReplies = !writes.isEmpty
-        for (request, isLost) in writes where request.failure == .error && faults.answersSoftly {
+        for (request, isLost) in writes where request.failure == .error {
             let word: SlowReply.Word? =
                 switch request.verb {
                 case .set where !doubtful.contains(Slot(request)): .stored
@@ -128,7 +128,7 @@ extension Forwarder {
         var slots: Set<Slot> = []
         for number in links.active {
             guard let open = links[number]?.pointee.state.open,
-                open.pointee.watch.silence >= Outage.writeWait / 2
+                open.pointee.watch.silence >= Timing.silentLink / 2
             else { continue }
             open.pointee.forEach { if $0.isBackedUp { slots.insert(Slot($0)) } }
         }
@@ -137,7 +137,7 @@ extension Forwarder {
 
     /// Returns the writes of backed-up keys that have long waited for an owner or its backup node.
     private func backedUpWrites(_ responder: borrowing Responder) -> [PendingRequest] {
-        let time = now - Outage.writeWait
+        let time = now - Timing.writeWait
         var writes = responder.waits.replies.requests {
             $0.needs[.backup] && $0.request?.beganAt ?? now <= time
         }

@@ -11,8 +11,8 @@ struct SentLines {
     struct Sending: Sendable {
         /// The epoch of this node's table.
         let epoch: UInt64
-        /// The write's deadline, in ``FaultState/steadyTime``.
-        var steadyDeadline: Instant
+        /// The time from which the write can no longer run, in ``FaultState/steadyTime``.
+        var steadyEnd: Instant
         /// For a write that may be repeated, its first attempt and the deadline of this one.
         var attempt: (first: RepeatedWrite, end: Instant)?
     }

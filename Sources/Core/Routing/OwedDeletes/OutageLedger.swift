@@ -5,27 +5,30 @@ public import Primitives
 ///
 /// Each event loop delivers its own deletes, but all loops treat an owed key as a miss.
 public struct OutageLedger: Sendable {
-    /// The maximum memory of a node's owed deletes; further writes get errors.
-    public static let bytesLimit = 4 << 20
+    /// The memory for a node's owed deletes, which is enough for a million keys of 68 bytes.
+    public static let usualBytesLimit = 256 << 20
     /// The memory that an owed delete needs in addition to its key.
-    static let overheadBytes = 160
+    public static let overheadBytes = 200
     /// The longest time for which a stopping node delivers its owed deletes before it leaves.
-    ///
-    /// A lost owner is replaced in about half this time.
-    public static let stopTimeout = Outage.limit
+    public static let stopTimeout = Timing.lastingOutage
 
+    /// The memory beyond which ordinary keys are owed as ``flushes``; only tests lower it.
+    public var bytesLimit = Self.usualBytesLimit
     /// The number of writes that got a soft answer without having been executed.
     public private(set) var earlyAnswers: UInt64 = 0
-    /// The number of writes to a lost owner that were answered after a delete at the new owner.
+    /// The number of writes that got a late answer.
     public internal(set) var lateAnswers: UInt64 = 0
     /// The number of deletes that have been owed since the node started.
     public private(set) var total: UInt64 = 0
-    /// The number of deletes that could not be owed because of ``bytesLimit``.
+    /// The number of deletes that did not fit within ``bytesLimit``.
     public private(set) var overflows: UInt64 = 0
-    /// The number of deletes that are owed now.
-    public private(set) var count = 0
+    /// The number of deletes and flushes that were given up, because no flush could stand for them.
+    public internal(set) var forgotten: UInt64 = 0
+    /// The prefixes that stand for the deletes that did not fit.
+    public internal(set) var flushes = OwedFlushes()
     /// The bounds of the groups of keys that clients have asked for since the address reopened.
     public var groups = GroupBounds()
+    private var deleteCount = 0
     private var bytes = 0
     private var isStopping = false
     /// The number of event loops that owe a delete, by key.
@@ -33,6 +36,9 @@ public struct OutageLedger: Sendable {
 
     /// Creates an empty ledger.
     public init() {}
+
+    /// The number of deletes and flushes that are owed now.
+    public var count: Int { deleteCount + flushes.count }
 
     /// Returns true if any event loop owes a delete of the key.
     public func contains(_ hash: KeyHash) -> Bool { loops[hash] != nil }
@@ -48,14 +54,17 @@ public struct OutageLedger: Sendable {
     }
 
     /// Records an owed delete, or returns false if there is no room for it.
-    mutating func add(_ hash: KeyHash, keyBytes: Int) -> Bool {
-        guard bytes + keyBytes + Self.overheadBytes <= Self.bytesLimit else {
+    ///
+    /// No flush can stand for the delete of a backed-up key, so those may use an eighth more.
+    mutating func add(_ hash: KeyHash, keyBytes: Int, mayUseReserve: Bool = false) -> Bool {
+        let limit = bytesLimit + (mayUseReserve ? bytesLimit / 8 : 0)
+        guard bytes + keyBytes + Self.overheadBytes <= limit else {
             overflows += 1
             return false
         }
         bytes += keyBytes + Self.overheadBytes
         loops[hash, default: 0] += 1
-        count += 1
+        deleteCount += 1
         total += 1
         return true
     }
@@ -63,8 +72,8 @@ public struct OutageLedger: Sendable {
     /// Records that an owner has confirmed a delete.
     mutating func remove(_ hash: KeyHash, keyBytes: Int) {
         bytes -= keyBytes + Self.overheadBytes
-        count -= 1
+        deleteCount -= 1
         loops[hash] = loops[hash].flatMap { $0 > 1 ? $0 - 1 : nil }
-        if count == 0 { loops = [:] }
+        if deleteCount == 0 { loops = [:] }
     }
 }

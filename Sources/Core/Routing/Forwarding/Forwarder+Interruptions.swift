@@ -36,12 +36,30 @@ extension Forwarder {
         _ link: UnsafeMutablePointer<Link>, _ open: UnsafeMutablePointer<OpenLink>,
         _ responder: inout Responder
     ) {
-        link.pointee.probe(open, &faults, at: now)
+        probe(link, open)
         if link.pointee.isSuspect, !open.pointee.watch.isDoubted { reviewSuspicion(link) }
-        if open.pointee.watch.silence >= LinkWatch.probeDelay || open.pointee.watch.isExcused {
+        if open.pointee.watch.silence >= LinkWatch.probeDelay || link.pointee.health.isExcused {
             reviewSilence(link, open, &responder)
         } else if link.pointee.outage?.isIdle(at: now) == true, link.pointee.takesRequests {
             link.pointee.outage = nil
+        }
+    }
+
+    /// Measures the peer's silence, and probes it if it leaves requests waiting.
+    @inline(__always)
+    private mutating func probe(
+        _ link: UnsafeMutablePointer<Link>, _ open: UnsafeMutablePointer<OpenLink>
+    ) {
+        // A node that is cut off must find its idle links dead before it sends writes into them.
+        if faults.hasLostLease { open.pointee.watch.isDoubted = true }
+        faults.isChecked = true
+        let isAwaited = open.pointee.inFlight > 0 || link.pointee.health.isSilent
+        open.pointee.watch.check(isAwaited: isAwaited, at: now)
+        if isAwaited || open.pointee.watch.isDoubted { faults.isWatching = true }
+        if open.pointee.watch.beginProbe(at: now) {
+            // Epoch 0 keeps the peer from waiting for this node's table.
+            PeerFrame(.request, identifier: LinkWatch.probeNumber, epoch: 0)
+                .encode(into: &link.pointee.output.bytes)
         }
     }
 
@@ -65,17 +83,21 @@ extension Forwarder {
         _ responder: inout Responder
     ) {
         let silence = open.pointee.watch.silence
-        let wasExcused = open.pointee.watch.isExcused
-        if silence >= Outage.writeWait { faults.hasSlowReplies = true }
+        let wasExcused = link.pointee.health.isExcused
+        if silence >= Timing.silentLink { faults.hasSlowReplies = true }
         if faults.waitsOutInterruptions || wasExcused, excuse(link, open) { return }
-        if silence >= Outage.writeWait, !open.pointee.watch.isSilent {
-            open.pointee.watch.isSilent = true
+        if silence >= Timing.silentLink, !link.pointee.health.isSilent {
+            link.pointee.health.apply(.fellSilent)
             var outage = link.pointee.outage ?? Outage(since: now - silence)
             if wasExcused, asGuest != nil { outage.followInterruption() }
             link.pointee.outage = outage
-            for read in open.pointee.takeReads() { lose(read, on: link, &responder) }
+            for request in open.pointee.takeReadsAndFills() {
+                recover(lost: request, on: link, &responder)
+            }
         }
-        if open.pointee.stallIfSilent() {
+        // The reads that were given up can no longer stall the link by timing out.
+        if silence >= Timing.request, !link.pointee.health.isStalled {
+            link.pointee.health.apply(.timedOut)
             responder.effects.append(.suspect(link: link.pointee.number))
         }
     }
@@ -86,19 +108,19 @@ extension Forwarder {
     ) -> Bool {
         if open.pointee.watch.takeAlarm() { probeAll() }
         let silence = open.pointee.watch.silence
-        if !open.pointee.watch.isExcused, open.pointee.isAnswering,
-            silence >= Outage.writeWait || link.pointee.isSuspect,
+        if link.pointee.health == .answering,
+            silence >= Timing.silentLink || link.pointee.isSuspect,
             isInterruption(link, since: now - silence)
         {
-            open.pointee.watch.excusedUntil = now - silence + faults.interruptionWait
+            link.pointee.health.apply(.excused(until: now - silence + faults.interruptionWait))
         }
-        guard let end = open.pointee.watch.excusedUntil else { return false }
+        guard case .excused(let end) = link.pointee.health else { return false }
         let isAnswered = silence == .zero && open.pointee.inFlight == 0
         guard isAnswered || now >= end else {
             faults.isWatching = true
             return true
         }
-        open.pointee.watch.excusedUntil = nil
+        link.pointee.health.apply(.excuseEnded)
         return false
     }
 
@@ -122,11 +144,5 @@ extension Forwarder {
         links.numbers.compactMap { links[$0] }.filter {
             $0.pointee.state.open != nil && $0.pointee.hold == nil
         }
-    }
-
-    /// Returns true if a frame returns a whole request whose deadline passed in an interruption.
-    func isReturnedLate(_ payload: UnsafeRawBufferPointer, over link: Int) -> Bool {
-        payload.first == ServeGate.Refusal.expired.rawValue && payload.count > 1
-            && links[link]?.pointee.state.open?.pointee.watch.isExcused == true
     }
 }

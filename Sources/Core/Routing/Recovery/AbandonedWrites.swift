@@ -21,7 +21,7 @@ enum Abandonment { case none, backedUp, all }
 /// Detects that an event loop has stalled for so long that its clients may have timed out.
 public struct StallWatch: Sendable {
     /// The shortest wait after which a hang-up counts as a timeout.
-    public static let timeout = Outage.writeWait
+    public static let timeout = Timing.hangUpWait
     /// The longest sleep of a thread that watches for other threads; half of ``timeout``.
     public static let checkInterval = timeout / 2
 
@@ -37,7 +37,7 @@ public struct StallWatch: Sendable {
     @inlinable
     public mutating func hasStalled(at now: Instant) -> Bool {
         defer { lastCheck = now }
-        let hasStalled = now - lastCheck >= Outage.writeWait
+        let hasStalled = now - lastCheck >= Timing.hangUpWait
         if hasStalled { lastStall = now }
         return hasStalled
     }
@@ -88,55 +88,54 @@ extension ClusterRouter {
     public mutating func hangUp(_ connection: RoutedConnection, afterStall: Bool = false) -> Bool {
         let isLate = afterStall || connection.hasWaitedLong(at: host.now)
         guard let queue = connection.queue else { return isLate }
-        return outages.hangUp(queue, isLate: isLate, &forwarder, &responder)
+        return forwarder.hangUp(queue, isLate: isLate, &responder)
     }
 }
 
-extension LoopOutages {
+extension Forwarder {
     /// The wait for an owner that shows an outage; a key moves faster between healthy nodes.
     private static let ownerlessWait = Interval.milliseconds(50)
 
     /// Gives up the writes of a client that has hung up, if it may have timed out.
     ///
     /// - Returns: True if `isLate` is true or a value has been on its way for that long.
-    mutating func hangUp(
-        _ connection: ConnectionNumber, isLate: Bool, _ forwarder: inout Forwarder,
-        _ responder: inout Responder
-    ) -> Bool {
+    mutating func hangUp(_ connection: ConnectionNumber, isLate: Bool, _ responder: inout Responder)
+        -> Bool
+    {
         guard let queue = responder.replies.connections.find(connection), !queue.pointee.isPeer,
             queue.pointee.waitingCount > 0
         else { return isLate }
         guard !queue.pointee.hasGivenUp else { return true }
-        let now = forwarder.now
-        let sent = forwarder.values(of: connection, responder)
+        let now = now
+        let sent = values(of: connection, responder)
         let hasGivenUp =
             isLate || sent.contains { now - $0.began >= StallWatch.timeout }
         let outageStart = now - Self.ownerlessWait
         let isInOutage = responder.waits.parked[.owner].contains {
-            $0.request.connection == connection && $0.answer != nil
+            $0.request.connection == connection && $0.write != nil
                 && $0.request.beganAt <= outageStart
         }
         if hasGivenUp || isInOutage {
-            responder.waits.parked.giveUpWrites(of: connection, at: now)
+            responder.waits.parked.giveUp(.clientGone) {
+                $0.request.connection == connection && $0.write != nil
+            }
         }
-        if forwarder.hasBackedUpWrite(of: connection, since: outageStart, responder) {
+        if hasBackedUpWrite(of: connection, since: outageStart, responder) {
             queue.pointee.abandoned = .backedUp
         }
         guard hasGivenUp else { return false }
         queue.pointee.abandoned = .all
         for value in sent {
-            guard let key = forwarder.parser.replacedKey(of: value.line) else { continue }
-            deletes.oweAndSend(key, since: value.end, &forwarder, &responder)
+            guard let key = parser.replacedKey(of: value.line) else { continue }
+            oweAndSend(key, since: value.end, &responder)
         }
         return true
     }
-}
 
-extension Forwarder {
     /// Returns true if a connection's write of a backed-up key has been on its way since `time`.
     ///
     /// A `noreply` write does not count, because its client has not been waiting for it.
-    fileprivate func hasBackedUpWrite(
+    private func hasBackedUpWrite(
         of connection: ConnectionNumber, since time: Instant, _ responder: borrowing Responder
     ) -> Bool {
         guard faults.hasBackups else { return false }
@@ -154,7 +153,7 @@ extension Forwarder {
     /// Returns the command lines of a connection's values that are in flight or about to be sent.
     ///
     /// `end` is the latest time at which a value can be stored.
-    fileprivate func values(of connection: ConnectionNumber, _ responder: borrowing Responder) -> [(
+    private func values(of connection: ConnectionNumber, _ responder: borrowing Responder) -> [(
         line: [UInt8], began: Instant, end: Instant
     )] {
         func isValue(_ request: PendingRequest) -> Bool {
@@ -164,7 +163,7 @@ extension Forwarder {
             .map {
                 (
                     $0.text, $0.request.beganAt,
-                    $0.end + PendingRequest.timeout
+                    $0.end + Timing.request
                 )
             }
         for case let link? in links.places {
