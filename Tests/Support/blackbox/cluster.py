@@ -15,8 +15,6 @@ from .servers import Server, kiln_binary
 from .waiting import wait_until
 
 RING_SECONDS = 60.0
-#: The flags of a cluster whose writes get SERVER_ERROR while their key has no owner.
-ERRORS = ("--outage-answers", "errors")
 #: The flags of a cluster in which a lost node's keys have no owner for about 2 s.
 PATIENT = ("--failover", "patient")
 

@@ -68,11 +68,8 @@ class JudgingClient(threading.Thread):
             self.allowed[key] = {value}
             return
         self.refused.add(answer)
-        if answer == b"NOT_STORED":
-            # The old value goes once the key has an owner, but other nodes may serve it until then.
-            self.allowed[key] = before | {None}
-        elif b"unknown" not in answer:
-            self.allowed[key] = before
+        # The old value goes once the key has an owner, but other nodes may serve it until then.
+        self.allowed[key] = before | ({None, value} if b"unknown" in answer else {None})
 
     def _judge(self, key: str, found: bytes | None) -> None:
         self.reads += 1

@@ -42,7 +42,8 @@ def test_living_nodes_fail_no_application_when_the_leader_is_killed_or_cut_off()
 
 
 def test_the_run_fails_if_living_nodes_reply_with_errors():
-    options = "--kiln-options=--outage-answers errors --follow off"
-    done, results = play("--plays=kill", "--apps=django,wordpress", "--servers=kiln", "--load=2", options)
+    # The killed leader is the only voter, so the other nodes stay without a lease for longer than writes wait.
+    options = ("--kiln-options=--voters 1 --follow off", "--outage=8", "--recovery=1")
+    done, results = play("--plays=kill", "--apps=django,wordpress", "--servers=kiln", "--load=2", *options)
     assert done.returncode == 1, done.stdout
     assert any("SERVER_ERROR" in text for found in results["violations"].values() for text in found["kiln"])

@@ -7,7 +7,7 @@ from contextlib import ExitStack
 import pytest
 
 from blackbox import binary
-from blackbox.cluster import ERRORS, Cluster, Node
+from blackbox.cluster import Cluster, Node
 from blackbox.pausing import pause, resume
 from blackbox.servers import Server
 from blackbox.waiting import wait_until
@@ -94,9 +94,8 @@ def test_a_member_that_wakes_does_not_undo_writes_through_other_nodes():
             assert {reader.get(key) for key in WRITES} <= {b"new", None}
 
 
-@pytest.mark.parametrize("flags", [(), ERRORS], ids=["soft", "errors"])
-def test_an_owner_that_wakes_deletes_the_values_that_were_forwarded_to_it(flags):
-    with Cluster([1, 0], "--voters", "1", *flags) as cluster, ExitStack() as stack:
+def test_an_owner_that_wakes_deletes_the_values_that_were_forwarded_to_it():
+    with Cluster([1, 0], "--voters", "1") as cluster, ExitStack() as stack:
         owner, home = cluster.nodes
         clients = {key: stack.enter_context(home.connect()) for key in WRITES}
         store_all(home, list(WRITES), b"old")

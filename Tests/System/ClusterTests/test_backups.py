@@ -1,6 +1,7 @@
 """Backed-up keys survive the loss of one machine, and `kiln backup` says when they would."""
 
 import json
+import select
 import socket
 import struct
 import threading
@@ -218,15 +219,19 @@ def test_a_read_that_may_wait_for_a_fill_still_reaches_the_backup_node(recommend
             assert client.read_line() == b"HD"
 
 
-def test_without_a_majority_every_read_of_one_key_fails_instead_of_missing(recommended):
+def test_without_a_majority_a_write_fails_after_five_seconds_and_reads_go_on_waiting(recommended):
     with recommended(backups=["session:*"]) as cluster, ExitStack() as stack:
-        entry = cluster.add_near_node()
+        entry, key = cluster.add_near_node(), keys_of(cluster, 0, SESSIONS)[0]
+        fill(cluster.nodes[0], [key])
         with paused(cluster.nodes[1]), paused(cluster.nodes[2]):
             wait_until(lambda: entry.statistics("cluster")["cluster_serve_lease_ms"] == "0", "the lease has ended")
-            clients = [stack.enter_context(entry.connect()) for _ in range(3)]
-            for client, line in zip(clients, (b"get %b", b"mg %b v q", b"mg %b v N30"), strict=True):
-                client.send(line % keys_of(cluster, 0, SESSIONS)[0] + b"\r\n")
-            assert [client.read_line().split()[0] for client in clients] == [b"SERVER_ERROR"] * 3
+            *readers, writer = (stack.enter_context(entry.connect(timeout=70)) for _ in range(3))
+            for client, line in zip((*readers, writer), (b"get %b", b"mg %b v q", b"incr %b 1"), strict=True):
+                client.send(line % key + b"\r\n")
+            assert writer.read_line().startswith(b"SERVER_ERROR")
+            assert select.select([reader.socket for reader in readers], [], [], 1)[0] == []
+        assert [reader.read_line().split()[0] for reader in readers] == [b"VALUE", b"VA"]
+        assert [reader.read_line() for reader in readers] == [b"of " + key] * 2
 
 
 def test_changing_the_list_and_restarting_in_place_under_load_fail_no_request(recommended):

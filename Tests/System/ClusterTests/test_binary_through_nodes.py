@@ -6,7 +6,7 @@ import pytest
 
 from blackbox import binary, binary_script
 from blackbox.binary import ask, drain, read, request, store
-from blackbox.cluster import ERRORS, Cluster
+from blackbox.cluster import Cluster
 from blackbox.routes import Cache, Route
 from blackbox.servers import Server
 from blackbox.waiting import wait_until
@@ -16,7 +16,7 @@ from test_pinned_keys import pin
 
 @pytest.fixture(scope="module")
 def cluster() -> Iterator[Cluster]:
-    with Cluster([1, 1, 1], "--fill-wait", "page:=20000", *ERRORS, disks=False) as running:
+    with Cluster([1, 1, 1], "--fill-wait", "page:=20000", disks=False) as running:
         yield running
 
 
@@ -144,8 +144,9 @@ def test_without_the_owner(cluster: Cluster) -> None:
     with cluster.nodes[0].connect() as connection:
         assert ask(connection, store(binary.SET, lost, b"x")).status == 0
         cluster.nodes[2].kill()
-        response = ask(connection, store(binary.SET, lost, b"y"))
-        assert response.status in (0, binary.BUSY, binary.TEMPORARY_FAILURE), response
-        if response.status:
+        response = ask(connection, store(binary.REPLACE, lost, b"y"))
+        # The next owner has no item.
+        if response.status != binary.NOT_FOUND:
+            assert response.status in (binary.BUSY, binary.TEMPORARY_FAILURE), response
             assert response.value in (b"owner unreachable", b"outcome unknown"), response
         assert ask(connection, request(binary.GETK, lost)).key == lost

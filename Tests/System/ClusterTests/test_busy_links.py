@@ -2,7 +2,7 @@
 
 import time
 
-from blackbox.cluster import ERRORS, Cluster
+from blackbox.cluster import Cluster
 from blackbox.pausing import pause, resume
 from blackbox.timing import Timing
 from blackbox.waiting import wait_until
@@ -11,12 +11,12 @@ from test_limits_between_nodes import owned_by
 from test_pinned_keys import pin
 
 UNKNOWN = b"SERVER_ERROR outcome unknown"
-FAILURES = (UNKNOWN, b"SERVER_ERROR owner unreachable")
+FAILURES = (UNKNOWN, b"NOT_STORED")
 
 
 def test_a_write_that_waits_for_a_copy_keeps_no_other_request(timing: Timing) -> None:
     """Its owner answers thousands of others meanwhile."""
-    with Cluster([1, 1, 1], *ERRORS) as cluster:
+    with Cluster([1, 1, 1]) as cluster:
         home, owner, holder = cluster.nodes
         hot, other = owned_by(cluster, 1, 2)
         store(owner, b"old", hot.decode())
@@ -35,7 +35,7 @@ def test_a_write_that_waits_for_a_copy_keeps_no_other_request(timing: Timing) ->
                 pause(holder.process)
                 try:
                     begin = time.monotonic()
-                    writer.send(b"set %b 0 0 3\r\nnew\r\n" % hot)
+                    writer.send(b"replace %b 0 0 3\r\nnew\r\n" % hot)
                     reader.send(b"mg %b v\r\n" % other * 20_000 + b"mn\r\n")
                     replies = reader.read_until(b"MN\r\n")
                     answer = writer.read_line()
@@ -43,6 +43,7 @@ def test_a_write_that_waits_for_a_copy_keeps_no_other_request(timing: Timing) ->
                 finally:
                     resume(holder.process)
             if answer == UNKNOWN and not timing.is_idle:
+                wait_until(lambda: store(home, b"old", hot.decode()) == b"STORED\r\n", "the key is stored again")
                 return 0  # The owner missed its second, which also fails the reads on that link.
             assert answer == b"STORED"
             assert replies == b"VA 1\r\nx\r\n" * 20_000 + b"MN\r\n"
@@ -54,7 +55,7 @@ def test_a_write_that_waits_for_a_copy_keeps_no_other_request(timing: Timing) ->
 
 def test_copies_of_large_values_close_no_link(timing: Timing) -> None:
     """The value has to cross the link within a request's time-out."""
-    with Cluster([1, 1], *ERRORS, "-I", "32m", "-m", "1024") as cluster:
+    with Cluster([1, 1], "-I", "32m", "-m", "1024") as cluster:
         home, owner = cluster.nodes
         hot, other = owned_by(cluster, 1, 2)
         size = 24_000_000
@@ -75,7 +76,7 @@ def test_copies_of_large_values_close_no_link(timing: Timing) -> None:
 
 def test_clients_that_pipeline_wait_for_each_other() -> None:
     """More is under way to one owner than a link takes at once: nothing fails for that."""
-    with Cluster([1, 1], *ERRORS) as cluster:
+    with Cluster([1, 1]) as cluster:
         home, owner = cluster.nodes
         (key,) = owned_by(cluster, 1)
         store(owner, b"x", key.decode())
@@ -96,7 +97,7 @@ def test_clients_that_pipeline_wait_for_each_other() -> None:
 
 def test_questions_that_take_long_cost_no_lease(timing: Timing) -> None:
     """Each is answered in a turn of its own."""
-    with Cluster([1, 1, 1], *ERRORS) as cluster:
+    with Cluster([1, 1, 1]) as cluster:
         node = cluster.nodes[2]
         epoch = node.verb("members")["epoch"]
         words = " ".join(f"weight=n{number}:100" for number in range(3))

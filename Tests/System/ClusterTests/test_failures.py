@@ -6,7 +6,7 @@ import time
 import pytest
 
 from bench import end_of, start, wait_for_reads
-from blackbox.cluster import ERRORS, Cluster, run_kiln
+from blackbox.cluster import Cluster, run_kiln
 from blackbox.pausing import pause, resume
 from blackbox.timing import IDLE, LOADED, Timing
 from blackbox.waiting import wait_until
@@ -14,10 +14,10 @@ from blackbox.waiting import wait_until
 KEYS = [f"probe-{number}" for number in range(200)]
 
 
-def refused(cluster: Cluster, number: int) -> list[bytes]:
+def refused(cluster: Cluster, number: int, verb: str = "set") -> list[bytes]:
     """The answers other than STORED to a write of every key through one node."""
     with cluster.nodes[number].connect() as connection:
-        connection.send(b"".join(f"set {key} 0 0 1\r\nx\r\n".encode() for key in KEYS))
+        connection.send(b"".join(f"{verb} {key} 0 0 1\r\nx\r\n".encode() for key in KEYS))
         answers = [connection.read_line() for _ in KEYS]
     return [answer for answer in answers if answer != b"STORED"]
 
@@ -31,7 +31,7 @@ def take_over_seconds(cluster: Cluster, number: int) -> float:
 
 @pytest.fixture
 def three():  # noqa: ANN201
-    with Cluster([1, 1, 1], *ERRORS) as cluster:
+    with Cluster([1, 1, 1]) as cluster:
         yield cluster
 
 
@@ -54,7 +54,7 @@ def test_a_killed_nodes_keys_have_a_new_owner_in_time(three: Cluster, victim: st
     start = time.monotonic()
     wait_until(lambda: len(refused(three, asked)) <= len(lost), "only the lost keys fail")
     answers = set(refused(three, asked))
-    assert answers <= {b"SERVER_ERROR owner unreachable", b"SERVER_ERROR outcome unknown"}, answers
+    assert answers <= {b"NOT_STORED", b"SERVER_ERROR outcome unknown"}, answers
     take_over_seconds(three, asked)
     taken = time.monotonic() - start
     # 1.82 s of lease and 1 s to 3 s of suspicion run side by side; the rest is this machine's.
@@ -133,7 +133,7 @@ def test_two_of_three_dead_serve_nothing_they_own_and_come_back(three: Cluster) 
         three.nodes[number].kill()
     lease = "cluster_serve_lease_ms"
     wait_until(lambda: three.nodes[0].statistics("cluster")[lease] == "0", "the lease runs out")
-    answers = set(refused(three, 0))
+    answers = set(refused(three, 0, "replace"))
     assert answers == {b"SERVER_ERROR no serve lease", b"SERVER_ERROR owner unreachable"}
     with three.nodes[0].connect() as connection:
         assert connection.ask(f"get {' '.join(KEYS[:50])}\r\n".encode(), b"END\r\n") == b"END\r\n"

@@ -34,7 +34,7 @@ def await_served(cluster: Cluster) -> None:
     wait_until(lambda: figure(cluster.nodes[1], "owed_deletes") == "0", "the owed deletes are delivered")
 
 
-def test_a_soft_answer_costs_only_the_items_that_its_command_would_have_changed(lone_owner: Cluster) -> None:
+def test_a_conditional_write_that_finds_no_owner_fails_and_leaves_its_item_alone(lone_owner: Cluster) -> None:
     owner, home = lone_owner.nodes
     await_served(lone_owner)
     with home.connect() as client:
@@ -47,9 +47,10 @@ def test_a_soft_answer_costs_only_the_items_that_its_command_would_have_changed(
                 b"touch extended 7200\r\ngat 3600 read\r\ntouch shortened 5\r\ncas outdated 0 0 1 1\r\nx\r\n"
                 b"cas matched 0 0 1 %b\r\nx\r\n" % unique
             )
-            assert [client.read_line() for _ in keys] == [b"NOT_FOUND", b"END", *[b"NOT_FOUND"] * 3]
+            error = b"SERVER_ERROR owner unreachable"
+            assert [client.read_line() for _ in keys] == [error, b"END", *[error] * 3]
         await_served(lone_owner)
-        assert [key for key in keys if client.get(key)] == [b"extended", b"read", b"outdated"]
+        assert [key for key in keys if client.get(key)] == keys
 
 
 def test_a_late_owed_delete_spares_another_clients_lock(lone_owner: Cluster) -> None:

@@ -4,7 +4,7 @@ import random
 from collections.abc import Iterator
 
 import pytest
-from blackbox.cluster import ERRORS, Cluster
+from blackbox.cluster import Cluster
 from blackbox.pausing import pause, resume
 from blackbox.waiting import wait_until
 from blackbox.wire import Connection
@@ -21,7 +21,7 @@ def value(key: bytes) -> bytes:
 
 @pytest.fixture(scope="module")
 def trio() -> Iterator[Cluster]:
-    with Cluster([1, 1, 1], *ERRORS, threads=2) as cluster, cluster.nodes[0].connect() as connection:
+    with Cluster([1, 1, 1], threads=2) as cluster, cluster.nodes[0].connect() as connection:
         for key in KEYS:
             assert connection.set(key, value(key)) == b"STORED"
         yield cluster
@@ -106,7 +106,7 @@ def test_an_owner_that_is_gone_takes_only_its_own_keys(trio: Cluster) -> None:
 
 
 def test_a_line_that_is_cut_off_takes_no_other_clients_answers(trio: Cluster) -> None:
-    """This test comes last: the node that is left may serve nothing, and hangs up on who would touch several keys."""
+    """This test comes last: the node that is left may serve nothing, and hangs up on who would expire several keys."""
     home = trio.nodes[0]
     owners = trio.owners([key.decode() for key in KEYS])
     own = next(key for key in KEYS if owners[key.decode()] == 0)
@@ -117,7 +117,7 @@ def test_a_line_that_is_cut_off_takes_no_other_clients_answers(trio: Cluster) ->
     for _ in range(5):
         with home.connect() as first, home.connect() as second:
             pause(home.process)
-            first.send(b"gat 60 %b %b\r\n" % (other, own))
+            first.send(b"gat -1 %b %b\r\n" % (other, own))
             second.send(b"version\r\nget %b %b\r\nmn\r\n" % (other, own))
             resume(home.process)
             assert second.read_until(b"MN\r\n").split(b"\r\n")[1:] == [b"END", b"MN", b""]

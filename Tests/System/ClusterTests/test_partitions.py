@@ -9,7 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from blackbox.cluster import ERRORS, Cluster
+from blackbox.cluster import Cluster
 from blackbox.faults import await_balance
 from blackbox.network import NetworkCluster
 from blackbox.servers import kiln_binary
@@ -18,6 +18,7 @@ from blackbox.waiting import wait_until
 
 KEYS = [f"probe-{number}" for number in range(100)]
 REFUSALS = {
+    b"NOT_STORED",
     b"SERVER_ERROR no serve lease",
     b"SERVER_ERROR owner unreachable",
     b"SERVER_ERROR outcome unknown",
@@ -27,7 +28,7 @@ REFUSALS = {
 @pytest.fixture
 def five_apart(apart: Callable[..., NetworkCluster]) -> NetworkCluster:
     """Five nodes whose network can be cut."""
-    return apart(5, *ERRORS)
+    return apart(5)
 
 
 def write(cluster: Cluster, number: int, value: str) -> set[bytes]:
@@ -144,7 +145,7 @@ def test_a_minority_falls_silent_and_the_majority_takes_over(
 
 
 def test_no_write_goes_into_a_link_that_a_partition_has_left_in_a_backoff(apart: Callable[..., NetworkCluster]) -> None:
-    cluster = apart(3, *ERRORS)
+    cluster = apart(3)
     wait_until(lambda: len(cluster.nodes[cluster.leader()].verb("raft")["voters"]) == 3, "all of them vote")
     assert write(cluster, 2, "before") == {b"STORED"}
     cluster.network.cut([2], [0, 1])
@@ -161,6 +162,7 @@ def test_no_write_goes_into_a_link_that_a_partition_has_left_in_a_backoff(apart:
     def is_writable() -> bool:
         answers = write(cluster, 2, "healed")
         assert b"SERVER_ERROR outcome unknown" not in answers, cluster.nodes[2].log()
+        assert cluster.nodes[2].statistics("cluster")["cluster_late_answers"] == "0", cluster.nodes[2].log()
         return answers == {b"STORED"}
 
     wait_until(is_writable, "every link is open")
@@ -170,14 +172,14 @@ def test_a_write_in_flight_does_not_fail_while_its_owner_may_still_execute_it(
     apart: Callable[..., NetworkCluster],
 ) -> None:
     """Gossip about the owner arrives while TCP is retransmitting."""
-    cluster = apart(3, *ERRORS)
+    cluster = apart(3)
     keys = [key for key, owner in cluster.owners(KEYS).items() if owner == 2]
 
     def timed_write(number: int) -> tuple[bytes, float]:
         with cluster.nodes[number % 2].connect() as connection:
             time.sleep(number // 2 * 0.1)
             start = time.monotonic()
-            return connection.set(keys[number % len(keys)].encode(), b"value"), time.monotonic() - start
+            return connection.ask_line(b"touch %b 0\r\n" % keys[number % len(keys)].encode()), time.monotonic() - start
 
     for _ in range(4):
         cluster.await_ring(3)

@@ -5,7 +5,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from blackbox.cluster import ERRORS, Cluster
+from blackbox.cluster import Cluster
 from blackbox.pausing import pause, resume
 from blackbox.waiting import wait_until
 from test_hot_copies import copy_reads, read, store
@@ -15,7 +15,7 @@ from test_pinned_keys import pin
 @pytest.fixture
 def trio() -> Iterator[Cluster]:
     """Without disks the founder alone has a vote: where it stands still, nobody gets a lease."""
-    with Cluster([1, 1, 1], *ERRORS, disks=False) as cluster:
+    with Cluster([1, 1, 1], disks=False) as cluster:
         yield cluster
         for node in cluster.nodes:
             resume(node.process)
@@ -24,9 +24,9 @@ def trio() -> Iterator[Cluster]:
 @pytest.mark.parametrize(
     ("commands", "replies"),
     [
-        (b"gat 5 %s\r\n", [b"SERVER_ERROR owner unreachable"]),
-        (b"set %s 0 0 1\r\nx\r\nget %s\r\n", [b"SERVER_ERROR owner unreachable", b"END"]),
-        (b"set %s 0 0 1\r\nx\r\nget none %s\r\n", [b"SERVER_ERROR owner unreachable", b"END"]),
+        (b"gat 5 %s\r\n", [b"END"]),
+        (b"set %s 0 0 1\r\nx\r\nget %s\r\n", [b"NOT_STORED", b"END"]),
+        (b"set %s 0 0 1\r\nx\r\nget none %s\r\n", [b"NOT_STORED", b"END"]),
     ],
     ids=["gat", "get", "get of several"],
 )
@@ -81,22 +81,22 @@ def test_what_has_waited_too_long_is_not_run(trio: Cluster) -> None:
         return copy_reads(holder) > before
 
     for attempt in range(5):
-        store(owner, b"old%d" % attempt, key)
+        store(owner, b"%d0" % (attempt + 1), key)
         # A holder that did not acknowledge in time gets none for ten seconds.
         wait_until(is_held, "a copy answers", 60)
         with founder.connect() as connection:
             pause(holder.process)
-            connection.send(b"set %b 0 0 3\r\nnew\r\n" % key.encode())
+            connection.send(b"incr %b 1\r\n" % key.encode())
             time.sleep(0.05)  # The owner waits for the holder, for half a second at most.
             pause(owner.process)
             answer = connection.read_line()
             resume(owner.process)
             resume(holder.process)
-        if answer == b"STORED":
+        if answer.isdigit():
             continue  # This machine was too slow to stop the owner in time.
         assert answer == b"SERVER_ERROR outcome unknown"
         with owner.connect() as connection:
             value = wait_until(lambda c=connection: c.get(key.encode()), "the owner serves")
-        assert value == b"old%d" % attempt
+        assert value == b"%d0" % (attempt + 1)
         return
     pytest.fail("the owner was never stopped in time")

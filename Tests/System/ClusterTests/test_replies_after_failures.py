@@ -1,49 +1,52 @@
-"""Pipelines of silent and answered commands through one node, while the owner of some of their keys dies.
+"""Pipelines of silent and answered commands through one node, which loses its way to the owner of some of their keys.
 
-Every reply must belong to its command. A silent write that fails closes the connection: nothing after it is answered,
-and nothing is executed once the failure is known.
+Every reply must belong to its command. A quiet write that gets an error closes the connection: nothing after it is
+answered, but the commands that have already arrived are executed or owed.
 """
 
+import itertools
 import random
+import time
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 
 import pytest
 
 from blackbox import binary
-from blackbox.cluster import ERRORS, Cluster
+from blackbox.recommended import RecommendedCluster
 from blackbox.waiting import wait_until
 from blackbox.wire import Connection, ServerClosed
 
 SEED = 20_261
-#: Pipelines that are sent while the owner is known to be unreachable.
+#: Pipelines that are sent once commands no longer wait for the owner.
 PIPELINES = 300
+#: The age of an outage from which that is so.
+WAITING_SECONDS = 5
 
 
 @dataclass
 class Outage:
-    """Node 0 takes the clients, node 1 stays, and node 2 is killed."""
+    """Node 0 of `numbers` takes the clients, node 1 leads, and node 2 is cut off from node 0 only, so it stays."""
 
-    cluster: Cluster
+    cluster: RecommendedCluster
+    numbers: list[int]
     keys: dict[int, list[bytes]]
 
-    def connect(self) -> Connection:
-        return self.cluster.nodes[0].connect()
+    def connect(self, node: int = 0) -> Connection:
+        return self.cluster.nodes[self.numbers[node]].connect()
 
-    def is_unreachable(self) -> bool:
-        with self.connect() as connection:
-            return connection.ask_line(b"touch %b 0\r\n" % self.keys[2][0]).startswith(b"SERVER_ERROR")
+    def begin(self) -> None:
+        self.cluster.network.reject([self.numbers[0]], [self.numbers[2]])
 
 
 @pytest.fixture
-def outage() -> Iterator[Outage]:
-    with Cluster([1, 1, 1], *ERRORS) as cluster:
+def outage(recommended: type[RecommendedCluster]) -> Iterator[Outage]:
+    # The binary clients have no login.
+    with recommended(init=["--trusted-network"], threads=1) as cluster:
+        numbers = [(cluster.leader() + step) % 3 for step in (1, 0, 2)]
         owners = cluster.owners([f"key{number}" for number in range(90)])
-        keys = {node: [key.encode() for key, owner in owners.items() if owner == node] for node in range(3)}
-        with cluster.nodes[0].connect() as connection:
-            for key in owners:
-                assert connection.set(key.encode(), b"value of " + key.encode()) == b"STORED"
-        yield Outage(cluster, keys)
+        keys = {node: [key.encode() for key, owner in owners.items() if owner == numbers[node]] for node in range(3)}
+        yield Outage(cluster, numbers, keys)
 
 
 @dataclass
@@ -51,21 +54,21 @@ class Command:
     request: bytes
     #: Reads the reply and checks it; None for a command that is silent unless it fails.
     check: Callable[[Connection], None] | None
-    #: True if this command must close the connection while the killed node is unreachable.
+    #: True if this command must close the connection in a long outage.
     cuts: bool = False
 
 
 def next_line(connection: Connection) -> bytes:
-    """The next reply line. A quiet delete reports a miss, which no check expects."""
-    while (line := connection.read_line()) == b"NF Oquiet":
+    """The next reply line. A quiet write reports a miss or a refusal, which no check expects."""
+    while (line := connection.read_line()) in (b"NF Oquiet", b"NS Oquiet"):
         pass
     return line
 
 
-def line_in(*allowed: bytes, may_fail: bool) -> Callable[[Connection], None]:
+def line_in(*allowed: bytes) -> Callable[[Connection], None]:
     def check(connection: Connection) -> None:
         line = next_line(connection)
-        assert line in allowed or (may_fail and line.startswith(b"SERVER_ERROR")), (line, allowed)
+        assert line in allowed, (line, allowed)
 
     return check
 
@@ -87,13 +90,14 @@ def text_command(draw: random.Random, key: bytes, number: int, is_lost: bool) ->
     opaque = b" O%d" % number
     return draw.choice(
         [
-            Command(b"set %b 0 0 " % key + block % b" noreply", None, is_lost),
-            Command(b"touch %b 0 noreply\r\n" % key, None, is_lost),
-            Command(b"ms %b " % key + block % b" q", None, is_lost),
+            Command(b"set %b 0 0 " % key + block % b" noreply", None),
+            Command(b"touch %b 0 noreply\r\n" % key, None),
+            Command(b"ms %b " % key + block % b" q Oquiet", None),
+            Command(b"ms %b " % key + block % b" MR q Oquiet", None, is_lost),
             Command(b"md %b q Oquiet\r\n" % key, None, is_lost),
-            Command(b"set %b 0 0 " % key + block % b"", line_in(b"STORED", may_fail=is_lost)),
-            Command(b"ms %b " % key + block % opaque, line_in(b"HD" + opaque, may_fail=is_lost)),
-            Command(b"mn\r\n", line_in(b"MN", may_fail=False)),
+            Command(b"set %b 0 0 " % key + block % b"", line_in(b"NOT_STORED" if is_lost else b"STORED")),
+            Command(b"ms %b " % key + block % opaque, line_in((b"NS" if is_lost else b"HD") + opaque)),
+            Command(b"mn\r\n", line_in(b"MN")),
             Command(b"get %b\r\n" % key, value_or_miss(b"VALUE %b 0 %d" % (key, len(value)), b"END", key, b"END\r\n")),
             Command(
                 b"mg %b v%b\r\n" % (key, opaque),
@@ -106,24 +110,18 @@ def text_command(draw: random.Random, key: bytes, number: int, is_lost: bool) ->
 def run_text_pipeline(outage: Outage, draw: random.Random, is_down: bool) -> bool:
     """Returns whether the node closed the connection."""
     owners = draw.choices([0, 1, 2], weights=[3, 2, 1], k=draw.randint(2, 12))
-    commands = [text_command(draw, draw.choice(outage.keys[o]), n, o == 2) for n, o in enumerate(owners)]
-    commands.append(Command(b"mn\r\n", line_in(b"MN", may_fail=False)))
-    answered_behind_cut = False
+    commands = [text_command(draw, draw.choice(outage.keys[o]), n, is_down and o == 2) for n, o in enumerate(owners)]
+    commands.append(Command(b"mn\r\n", line_in(b"MN")))
+    answered = list(itertools.takewhile(lambda command: not command.cuts, commands))
     with outage.connect() as connection:
         connection.send(b"".join(command.request for command in commands))
-        try:
-            for place, command in enumerate(commands):
-                if command.check:
-                    command.check(connection)
-                    answered_behind_cut |= any(earlier.cuts for earlier in commands[:place])
-        except ServerClosed:
-            assert any(command.cuts for command in commands), "closed without a failed silent write"
-            is_closed = True
-        else:
-            is_closed = False
-    # The owner was unreachable before and after the pipeline, so each silent write to it has failed.
-    assert not (is_down and answered_behind_cut and outage.is_unreachable()), [c.request for c in commands]
-    return is_closed
+        for command in answered:
+            if command.check:
+                command.check(connection)
+        if answered != commands:
+            with pytest.raises(ServerClosed):
+                next_line(connection)
+    return answered != commands
 
 
 def run_binary_pipeline(outage: Outage, draw: random.Random) -> int:
@@ -146,36 +144,44 @@ def run_binary_pipeline(outage: Outage, draw: random.Random) -> int:
         opcode, key, owner, _ = sent[response.opaque]
         assert response.opcode == opcode
         if opcode in (binary.SET, binary.SETQ):
-            assert response.status == 0 or (owner, response.status) == (2, binary.TEMPORARY_FAILURE)
+            assert response.status == 0 or (owner, response.status) == (2, binary.NOT_STORED)
         elif response.status != binary.NOT_FOUND:
             assert (response.status, response.value) == (0, b"value of " + key)
-    return sum(response.status == binary.TEMPORARY_FAILURE for response in responses)
+    return sum(response.status == binary.NOT_STORED for response in responses)
 
 
-def test_every_reply_belongs_to_its_command(outage: Outage) -> None:
+def assert_commands_behind_a_failure_take_effect(outage: Outage) -> None:
+    failures = [b"md %b q\r\n", b"ms %b 1 MR q\r\nx\r\n"]
+    deleted = []
+    with outage.connect(1) as leader:
+        for number, failure in enumerate(failures):
+            behind = [outage.keys[node][number + 1] for node in range(3)]
+            assert {leader.set(key, b"old") for key in behind} == {b"STORED"}
+            with outage.connect() as connection:
+                deletes = b"".join(b"delete %b\r\n" % key for key in behind)
+                connection.send(b"mn\r\n" + failure % outage.keys[2][0] + deletes + b"mn\r\n")
+                assert connection.read_to_end() == b"MN\r\n", failure
+            deleted += behind
+        outage.cluster.network.heal()
+        wait_until(lambda: not any(map(leader.get, deleted)), "every delete has taken effect")
+
+
+def test_every_reply_belongs_to_its_command_and_no_command_is_dropped(outage: Outage) -> None:
     draw = random.Random(SEED)
     for _ in range(20):
         assert not run_text_pipeline(outage, draw, is_down=False)
         assert run_binary_pipeline(outage, draw) == 0
-    outage.cluster.nodes[2].kill()
+    outage.begin()
+    with outage.connect() as connection:
+        # A read finds the link broken, so that no write is in flight.
+        assert connection.get(outage.keys[2][0]) is None
+        assert connection.set(outage.keys[2][0], b"x") == b"NOT_STORED"
+    end = time.monotonic() + WAITING_SECONDS
+    while time.monotonic() < end:
+        run_binary_pipeline(outage, draw)
     closed = failed = 0
     for _ in range(PIPELINES):
-        closed += run_text_pipeline(outage, draw, is_down=outage.is_unreachable())
+        closed += run_text_pipeline(outage, draw, is_down=True)
         failed += run_binary_pipeline(outage, draw)
     assert closed > 0 and failed > 0, "no pipeline met the outage"
-
-
-def test_nothing_is_executed_after_a_known_failure(outage: Outage) -> None:
-    here, elsewhere, lost = (outage.keys[node][1] for node in range(3))
-    outage.cluster.nodes[2].kill()
-    wait_until(outage.is_unreachable, "the killed node is unreachable")
-    failures = [b"delete %b noreply\r\n" % lost, b"md %b q\r\n" % lost, b"gat 0 %b %b\r\n" % (lost, outage.keys[2][2])]
-    followers = [b"delete %b\r\n" % here, b"delete %b noreply\r\n" % elsewhere, b"flush_all\r\n", b"stats\r\n"]
-    for failure in failures:
-        for follower in followers:
-            with outage.connect() as connection:
-                connection.send(b"mn\r\n" + failure + follower + b"mn\r\n")
-                connection.finish()
-                assert connection.read_to_end() == b"MN\r\n", (failure, follower)
-    with outage.connect() as connection:
-        assert [connection.get(key) for key in (here, elsewhere)] == [b"value of " + here, b"value of " + elsewhere]
+    assert_commands_behind_a_failure_take_effect(outage)

@@ -33,7 +33,7 @@ def test_a_node_shows_values_and_not_their_descriptions() -> None:
 
 
 def test_a_member_shows_the_settings_of_its_cluster() -> None:
-    changes = {"backup": "session:*", "after-outage": "keep", "follow": "off", "outage-answers": "errors"}
+    changes = {"backup": "session:*", "after-outage": "keep", "follow": "off"}
     with Cluster([1, 1]) as cluster:
         for name, value in changes.items():
             output(cluster.nodes[0], name, value)

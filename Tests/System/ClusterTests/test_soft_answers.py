@@ -1,12 +1,11 @@
 """What clients get while a key has no owner, and what becomes of the key's old value."""
 
-import json
 import signal
 import urllib.request
 
 from bench import end_of, start, wait_for_reads
 from blackbox import binary
-from blackbox.cluster import ERRORS, PATIENT, Cluster, run_kiln
+from blackbox.cluster import PATIENT, Cluster, run_kiln
 from blackbox.lasting import LastingCluster
 from blackbox.pausing import pause, resume
 from blackbox.waiting import wait_until
@@ -55,25 +54,29 @@ def test_every_protocol_gets_soft_answers_and_operators_see_them():
                 b"set a 0 0 1\r\nx\r\nadd b 0 0 1\r\nx\r\nincr c 1\r\nset d 0 0 1 noreply\r\nx\r\n"
                 b"ms e 1 q O5\r\nx\r\ngat 0 f g\r\nmn\r\n"
             )
-            expected = b"NOT_STORED\r\nNOT_STORED\r\nNOT_FOUND\r\nNS O5\r\nEND\r\nMN\r\n"
+            expected = b"NOT_STORED\r\n" + b"SERVER_ERROR owner unreachable\r\n" * 2 + b"NS O5\r\nEND\r\nMN\r\n"
             assert text.read_until(b"MN\r\n") == expected
             requests = binary.store(binary.SETQ, b"h i", b"x"), binary.touch(binary.TOUCH, b"j", 0)
             responses = binary.drain(packed, *requests)
-            assert [response.status for response in responses] == [binary.NOT_STORED, binary.NOT_FOUND]
+            assert [response.status for response in responses] == [binary.NOT_STORED, binary.TEMPORARY_FAILURE]
             assert text.ask_line(b"ms k 1 G1\r\nx\r\n") == b"SERVER_ERROR owner unreachable"
-        assert (figure(home, "soft_answers"), figure(home, "owed_deletes")) == ("9", "8")
+        assert (figure(home, "soft_answers"), figure(home, "owed_deletes")) == ("6", "4")
         with urllib.request.urlopen(f"http://127.0.0.1:{home.http_port}/metrics", timeout=10) as answer:
             lines = answer.read().decode().splitlines()
-        assert {'kiln_soft_answers_total{kind="early"} 9', "kiln_owed_deletes 8"} <= set(lines)
+        assert {'kiln_soft_answers_total{kind="early"} 6', "kiln_owed_deletes 4"} <= set(lines)
         (row,) = [node for node in home.verb("top")["nodes"] if node["state"] == "alive"]
-        assert (row["soft_answers"], row["owed_deletes"]) == (9, 8)
+        assert (row["soft_answers"], row["owed_deletes"]) == (6, 4)
 
         def refused():
             done = run_kiln("set", "k", "v", "--server", home.name)
             assert done.returncode == 1 and "unreachable" in done.stderr, done.stderr
             return "SERVER_ERROR" in done.stderr
 
-        wait_until(refused, "a lasting outage gives errors")
+        wait_until(refused, "a member that stays without a lease gives errors")
+        with home.connect() as text:
+            before = int(figure(home, "owed_deletes"))
+            assert text.set(b"last", b"x") == b"SERVER_ERROR owner unreachable"
+            assert int(figure(home, "owed_deletes")) == before + 1
 
 
 def test_a_paused_owner_wakes_without_the_values_that_were_to_be_replaced():
@@ -141,22 +144,3 @@ def test_a_set_and_a_delete_wait_for_the_next_owner_and_verify_finds_nothing_sta
             check.send_signal(signal.SIGINT)
         done = end_of(check)
         assert done.status == 0, done.output[-2000:] + done.complaint[-2000:]
-
-
-def setting(node):
-    return json.loads(run_kiln("outage-answers", "--server", node.name, "-o", "json").stdout)
-
-
-def await_answers(cluster, kind):
-    wait_until(lambda: {figure(node, "outage_answers") for node in cluster.live()} == {kind}, f"all give {kind}")
-
-
-def test_the_setting_is_the_clusters_and_survives_a_restart():
-    with Cluster([1, 1], *ERRORS) as cluster:
-        await_answers(cluster, "errors")
-        assert "now soft" in run_kiln("outage-answers", "soft", "--server", cluster.nodes[1].name).stdout
-        await_answers(cluster, "soft")
-        cluster.restart(1)
-        cluster.await_ring(2)
-        assert "soft" in run_kiln("outage-answers", "--server", cluster.nodes[1].name).stdout
-        wait_until(lambda: "`kiln outage-answers errors`" in cluster.nodes[1].log(), "the ignored option is reported")

@@ -5,7 +5,7 @@ import time
 
 import pytest
 
-from blackbox.cluster import ERRORS, Cluster
+from blackbox.cluster import Cluster
 from blackbox.threads import loops, stopped
 from blackbox.timing import Timing
 from blackbox.waiting import wait_until
@@ -26,7 +26,7 @@ def first_to_answer(connections: list[Connection], command: bytes, seconds: floa
 
 
 def test_a_write_of_unknown_outcome_does_not_undo_the_next_one(timing: Timing) -> None:
-    with Cluster([1, 1], *ERRORS, threads=2) as cluster:
+    with Cluster([1, 1], threads=2) as cluster:
         home, owner = cluster.nodes
         owners = cluster.owners([f"k{number}" for number in range(50)])
         key = next(key for key, number in owners.items() if number == 1).encode()
@@ -40,9 +40,9 @@ def test_a_write_of_unknown_outcome_does_not_undo_the_next_one(timing: Timing) -
             with stopped(thread):
                 if first_to_answer([first], b"mg %s\r\n" % key, 0.2):
                     continue
-                # The request that was not answered just now is given up 0.8 s from here.
-                time.sleep(0.5)
-                second.send(b"set %s 0 0 3\r\nold\r\n" % key)
+                # The link takes writes for another 0.2 s, and its first request is given up before this one expires.
+                # An `incr` owes no delete, which would hide its late execution.
+                second.send(b"incr %s 1\r\n" % key)
                 answer = second.read_line()
                 if answer != UNKNOWN and not timing.is_idle:
                     first.read_line()
@@ -50,9 +50,9 @@ def test_a_write_of_unknown_outcome_does_not_undo_the_next_one(timing: Timing) -
                 assert answer == UNKNOWN
                 live = first_to_answer(direct, b"mn\r\n", timing.pick(idle=0.2, loaded=20))
                 assert live, "the other loop answers"
-                assert live.ask_line(b"set %s 0 0 3\r\nnew\r\n" % key) == b"STORED"
+                assert live.ask_line(b"set %s 0 0 3\r\n100\r\n" % key) == b"STORED"
             time.sleep(0.3)
             assert live.ask_line(b"mg %s v\r\n" % key) == b"VA 3"
-            assert live.read_line() == b"new"
+            assert live.read_line() == b"100"
             return
         pytest.fail("no loop of the owner serves the home node")

@@ -1,7 +1,5 @@
 """A node that stops in order does not drop the deletes that its soft answers have promised."""
 
-import os
-
 from blackbox.cluster import Cluster
 from blackbox.pausing import pause, resume
 from blackbox.waiting import wait_until
@@ -42,7 +40,7 @@ def test_undelivered_deletes_are_sent_after_the_next_start():
         cluster.restart(1)
         cluster.await_ring(2)
         assert_gone(cluster, cluster.nodes[1], refused, keys[20:])
-        assert "owed-deletes" not in os.listdir(cluster.directory / "n1")
+        wait_until(lambda: not any((cluster.directory / "n1").glob("owed-deletes*")), "the files are removed")
 
 
 def test_a_node_without_a_data_directory_says_that_its_deletes_are_lost():

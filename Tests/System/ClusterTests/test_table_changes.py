@@ -7,7 +7,7 @@ from contextlib import contextmanager
 
 import pytest
 
-from blackbox.cluster import ERRORS, Cluster, Node
+from blackbox.cluster import Cluster, Node
 from blackbox.timing import Timing
 from blackbox.waiting import wait_until
 
@@ -96,8 +96,7 @@ def test_writes_go_on_while_nodes_join_and_leave() -> None:
 
 @pytest.mark.parametrize("leads", [True, False])
 def test_keys_of_the_living_are_not_touched_by_a_death(leads: bool, timing: Timing) -> None:
-    # With soft answers a set in flight waits for the next owner, so no writer need notice the death.
-    with Cluster([1, 1, 1, 1], *ERRORS) as cluster:
+    with Cluster([1, 1, 1, 1]) as cluster:
         leader = cluster.leader()
         victim = leader if leads else (leader + 1) % 4
         rest = [node for number, node in enumerate(cluster.nodes) if number != victim]
@@ -112,4 +111,6 @@ def test_keys_of_the_living_are_not_touched_by_a_death(leads: bool, timing: Timi
         for writer in running:
             assert set(writer.refused) <= lost, writer.refused
             assert writer.missed <= lost, writer.missed
-        assert any(writer.refused for writer in running), "nobody noticed the death"
+        # A set in flight waits for the next owner and is not refused, but it owes a delete too.
+        owed = [int(node.statistics("cluster")["cluster_owed_deletes_total"]) for node in rest]
+        assert any(owed), "no write met the death"

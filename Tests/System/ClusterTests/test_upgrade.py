@@ -26,7 +26,9 @@ from blackbox.timing import Timing
 from blackbox.waiting import wait_until
 from test_backups import SESSIONS, assert_no_increment_lost, counting, fill, missing, protect
 from test_discovery import listing
+from test_hiccups import paused
 from test_interruptions import Visitors
+from test_soft_answers import assert_gone, refuse_sets, stored_on
 
 KEYS = [f"kept-{number}" for number in range(2_000)]
 VISITS = [b"session:visit:%d" % number for number in range(24)]
@@ -179,6 +181,47 @@ def test_sealed_messages_are_read_by_both_releases(monkeypatch: pytest.MonkeyPat
             cluster.await_ring(3)
             time.sleep(1)  # Some rounds of gossip.
             assert [refused(node) for node in cluster.nodes] == [0, 0, 0], f"after n{number}"
+
+
+def test_a_cluster_with_outage_answers_errors_starts_and_owes_deletes(monkeypatch, tmp_path) -> None:
+    """The setting is in the nodes' file, and the previous release has also stored it in the cluster's state."""
+    settings = tmp_path / "kiln.conf"
+    settings.write_text("outage-answers = errors\n")
+    use_previous_release(monkeypatch)
+    with Cluster([1, 0], "--voters", "1", "--config", str(settings)) as cluster:
+        monkeypatch.undo()
+        for number in (1, 0):
+            cluster.restart(number)
+            cluster.await_ring(2)
+            owner, home = cluster.nodes
+            assert re.search("outage-answers.*ignored", cluster.nodes[number].log())
+            keys = stored_on(cluster, 0)
+            wait_until(lambda: stores(cluster.nodes[1]), "the link is open")
+            with paused(owner):
+                assert refuse_sets(home, keys[:10]) == keys[:10]
+            assert_gone(cluster, home, keys[:10], keys[10:])
+
+
+def stores(node: Node) -> bool:
+    with node.connect() as connection:
+        return connection.set(b"probe", b"1") == b"STORED"
+
+
+@pytest.mark.skipif("KILN_FORMER_BINARY" not in os.environ, reason="needs an executable of the previous release")
+def test_the_deletes_that_the_previous_release_saved_are_sent(monkeypatch) -> None:
+    use_previous_release(monkeypatch)
+    with Cluster([1, 0], "--voters", "1", "--drain-timeout", "0") as cluster:
+        monkeypatch.undo()
+        (owner, home), keys = cluster.nodes, stored_on(cluster, 0)
+        with paused(owner):
+            assert refuse_sets(home, keys[:10]) == keys[:10]
+            home.process.terminate()
+            assert home.process.wait(30) == 0
+        assert (cluster.directory / "n1/owed-deletes").exists()
+        cluster.restart(1)
+        cluster.await_ring(2)
+        assert_gone(cluster, cluster.nodes[1], keys[:10], keys[10:])
+        wait_until(lambda: not any((cluster.directory / "n1").glob("owed-deletes*")), "the file is removed")
 
 
 def voters(node: Node) -> set[str]:

@@ -30,7 +30,7 @@ def read_when_served(node, key):
     """Repeats a read while it gets errors, and returns its first hit or miss."""
 
     def served():
-        with node.connect() as client:
+        with node.connect(timeout=70) as client:
             reply = client.ask_line(b"mg %b\r\n" % key)
         return None if reply.startswith(b"SERVER_ERROR") else reply
 

@@ -4,7 +4,7 @@ import time
 
 import pytest
 
-from blackbox.cluster import ERRORS, Cluster
+from blackbox.cluster import Cluster
 from blackbox.pausing import pause, resume
 from blackbox.waiting import wait_until
 from blackbox.wire import ServerClosed
@@ -14,7 +14,7 @@ KEYS = [f"k{number}" for number in range(60)]
 
 @pytest.mark.parametrize("policy", ["refuse", "serve-stale"])
 def test_the_last_of_three(policy: str) -> None:
-    with Cluster([1, 1, 1], *ERRORS, "--without-quorum", policy) as cluster:
+    with Cluster([1, 1, 1], "--without-quorum", policy) as cluster:
         last = cluster.nodes[2]
         own = [key for key, owner in cluster.owners(KEYS).items() if owner == 2]
         assert own
@@ -34,12 +34,17 @@ def test_the_last_of_three(policy: str) -> None:
                 else:
                     assert connection.read_until(b"END\r\n") == f"VALUE {key} 0 3\r\nold\r\nEND\r\n".encode()
                     assert connection.read_until(b"old\r\n") == b"VA 3\r\nold\r\n"
-                for write in (f"set {key} 0 0 3\r\nnew\r\n", f"delete {key}\r\n", f"gat 10 {key}\r\n"):
-                    assert connection.ask_line(write.encode()) == b"SERVER_ERROR no serve lease"
+            writes = ("replace {} 0 0 3\r\nnew\r\n", "touch {} 10\r\n", "incr {} 1\r\n")
+            connection.send("".join(write.format(key) for key in own for write in writes).encode())
+            assert {connection.read_line() for _ in own for _ in writes} == {b"SERVER_ERROR no serve lease"}
+            assert connection.ask_line(f"gat 10 {own[0]}\r\n".encode()) == b"END"
+            # The error comes once the node has had no lease for 5 s. Either reply ends the old value.
+            assert connection.set(own[0].encode(), b"new") in (b"NOT_STORED", b"SERVER_ERROR no serve lease")
+            assert connection.get(own[0].encode()) is None
 
 
 def test_a_flush_that_wants_no_answer_does_not_fail_in_silence() -> None:
-    with Cluster([1, 1, 1], *ERRORS) as cluster:
+    with Cluster([1, 1, 1]) as cluster:
         last = cluster.nodes[2]
         for node in cluster.nodes[:2]:
             node.kill()
@@ -50,7 +55,7 @@ def test_a_flush_that_wants_no_answer_does_not_fail_in_silence() -> None:
 
 
 def test_a_delayed_flush_is_tried_until_it_is_done() -> None:
-    with Cluster([1, 1, 1], *ERRORS) as cluster:
+    with Cluster([1, 1, 1]) as cluster:
         asked, others = cluster.nodes[2], cluster.nodes[:2]
         with asked.connect() as connection:
             assert connection.ask_line(b"flush_all 2\r\n") == b"OK"

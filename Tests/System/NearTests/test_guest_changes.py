@@ -92,10 +92,9 @@ def test_a_write_that_a_paused_owner_missed_removes_the_old_value():
         reply = client.set(b"owed", b"new")
         resume(cluster.nodes[0].process)
         assert reply.startswith((b"NOT_STORED", b"SERVER_ERROR"))
-        if reply.startswith(b"NOT_STORED"):
-            assert b"old" not in (guest.copy("owed"), guest.get("owed"))
-            wait_until(lambda: guest.count("owed_deletes") == 0, "the delete is delivered", PATIENCE_SECONDS)
-            assert guest.get("owed") != b"old"
+        assert b"old" not in (guest.copy("owed"), guest.get("owed"))
+        wait_until(lambda: guest.count("owed_deletes") == 0, "the delete is delivered", PATIENCE_SECONDS)
+        assert guest.get("owed") != b"old"
 
 
 @pytest.mark.timed

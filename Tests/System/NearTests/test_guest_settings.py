@@ -24,7 +24,6 @@ from blackbox.waiting import wait_until
         ("near OWNER --cluster-key-file ABSENT", "--cluster-key-file is for members"),
         ("near OWNER --backup session:*", "--backup is for members"),
         ("near OWNER --flash ABSENT:64M", "--flash is for members"),
-        ("near OWNER --outage-answers errors", "--outage-answers is for members"),
         ("near OWNER --weight 1", "owns no keys"),
         ("near OWNER --account shop", "both --account and --password-file"),
         ("near OWNER --password-file ABSENT", "both --account and --password-file"),

@@ -19,7 +19,6 @@ from blackbox.wire import Connection
 
 def assert_has_no_cache(connection):
     assert connection.get(b"session:1") is None
-    # A soft answer would owe a delete, which could remove a backed-up item.
     for request in (b"set session:1 0 0 1\r\n1", b"delete session:1", b"flush_all", b"ml job"):
         assert connection.ask_line(request + b"\r\n").startswith(b"SERVER_ERROR"), request
 

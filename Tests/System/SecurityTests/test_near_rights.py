@@ -18,7 +18,7 @@ from blackbox.wire import Connection
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="only root can connect as another user")
 APPLICATION = 65534
-CHANGE = b"kiln outage-answers soft\r\n"
+CHANGE = b"kiln follow on\r\n"
 
 
 def connect_as(user, address):
@@ -87,7 +87,7 @@ def test_an_application_uses_the_cache_but_does_not_administer(owner, as_boss):
         log = near.log()
         assert f"refused `kiln after-outage keep` from a client at a unix socket (uid {APPLICATION})" in log
         for place in ("a unix socket", "127.0.0.1"):
-            assert f"command `kiln outage-answers soft` from a client at {place} (uid 0)" in log
+            assert f"command `kiln follow on` from a client at {place} (uid 0)" in log
 
 
 def test_a_setting_trusts_all_local_users_as_an_owner_does(owner, as_boss):

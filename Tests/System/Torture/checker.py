@@ -10,12 +10,16 @@ operations takes some seconds.
 ``cas`` and ``incr`` replace one value by the next with nothing between them: the values of such a chain stand together
 too, and are arranged as one. A deletion is a value that nobody reads. What has an unknown outcome counts where its
 value was seen.
+
+Two rules stand apart from that order. A reply that says that the key has a value needs a write that no deletion has
+certainly undone. An owed delete ends the values from before it, but spares those that others have made from them since.
 """
 
 from bisect import bisect_left
 from collections import defaultdict
 from collections.abc import Iterable
 from dataclasses import dataclass, field
+from itertools import accumulate
 
 from history import MISS, QUIET, UNKNOWN, Operation
 from violations import Kind, Violation
@@ -84,6 +88,8 @@ class KeyHistory:
         self.take_reads()
         chains = self.chains()
         self.arrange(chains)
+        self.check_finds()
+        self.check_owed_deletes()
         return self.violations
 
     # Values and what was done with them
@@ -213,6 +219,35 @@ class KeyHistory:
             Kind.STALE_READ, "a stale read: something else was written in between",
             old.first, new.last, new.first, old.last,
         )  # fmt: skip
+
+    def check_finds(self) -> None:
+        """Checks that the key could have a value whenever a reply says so."""
+        finds = [operation for operation in self.operations if operation.verb == "find"]
+        if not finds:
+            return
+        writes = sorted((value.write for value in self.values.values()), key=lambda write: write.start)
+        latest_writes = list(accumulate(writes, lambda one, other: max(one, other, key=lambda write: write.end)))
+        deletions = sorted(self.deletions, key=lambda deletion: deletion.end)
+        latest_deletions = list(accumulate(deletions, lambda one, other: max(one, other, key=lambda o: o.start)))
+        for find in finds:
+            begun = bisect_left(writes, find.end, key=lambda write: write.start)
+            ended = bisect_left(deletions, find.start, key=lambda deletion: deletion.end)
+            if not begun:
+                self.blame(Kind.FALSE_REPLY, "a key that nobody wrote is said to exist", find)
+            elif ended and (write := latest_writes[begun - 1]).end < (deletion := latest_deletions[ended - 1]).start:
+                self.blame(Kind.FALSE_REPLY, "a deleted key is said to exist", write, deletion, find)
+
+    def check_owed_deletes(self) -> None:
+        """Checks that no value from before an unacknowledged write is seen once its delete is due."""
+        debts = [operation for operation in self.operations if operation.verb == "owe"]
+        if not debts:
+            return
+        values = sorted((value for value in self.values.values() if value.is_seen), key=lambda value: value.first.end)
+        longest = list(accumulate(values, lambda one, other: max(one, other, key=lambda value: value.last.start)))
+        for debt in debts:
+            older = bisect_left(values, debt.start, key=lambda value: value.first.end)
+            if older and debt.end < (value := longest[older - 1]).last.start:
+                self.blame(Kind.STALE_READ, "a write was forgotten: its old value stays", value.first, debt, value.last)
 
     def check_quiet_writes(self, chains: list[Chain]) -> None:
         """A connection that reads after its own write gets no older value, although the write was not acknowledged."""

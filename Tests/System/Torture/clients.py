@@ -19,7 +19,9 @@ NEVER = float("inf")
 #: Counters hold BASE * COUNTER_ROOM + N.
 COUNTER_ROOM = 1_000_000
 
-HOT_KEYS, KEYS, COUNTERS = 2, 14, 2
+HOT_KEYS, KEYS, COUNTERS, CLAIMS = 2, 14, 2, 8
+#: The errors that say that a command was not executed.
+REFUSALS = (b"SERVER_ERROR owner unreachable", b"SERVER_ERROR no serve lease")
 
 
 def answered(line: bytes) -> bytes:
@@ -41,6 +43,8 @@ class Client(threading.Thread):
         #: The chapter that its present request belongs to: earlier ones are complete.
         self.working_on = 0
         self.logs: dict[int, list[Operation]] = defaultdict(list)
+        #: The sets and deletes of each chapter that a node has received and not acknowledged, with its number.
+        self._debts: dict[int, list[tuple[int, Operation]]] = defaultdict(list)
         self.is_over = False
         self.count = 0
         self.errors = 0
@@ -94,30 +98,56 @@ class Client(threading.Thread):
     def note(self, key: str, verb: str, argument: str, start: float, end: float, answer: str) -> None:
         self.logs[self.working_on].append(Operation(self.name, key, verb, argument, start, end, answer))
 
-    def change(self, connection: Connection, request: bytes, key: str, verb: str, argument: str) -> bytes:
-        """Sends a request that may change a key; an answer that tells nothing is written down here."""
+    def note_debt(self, key: str, verb: str, start: float) -> None:
+        """Records a write that was received and not acknowledged. A set of a backed-up key owes nothing."""
+        if verb == "delete" or not self.world.backs_up:
+            debt = Operation(self.name, key, "owe", "", start, time.monotonic(), OK)
+            self._debts[self.working_on].append((self._node, debt))
+
+    def take_history(self, chapter: int) -> list[Operation]:
+        """Removes and returns a chapter's operations, with the owed deletes that have come due."""
+        operations = self.logs.pop(chapter, [])
+        for node, debt in self._debts.pop(chapter, []):
+            if deadline := self.world.delivery_deadline(node, debt.start, debt.end):
+                operations.append(debt._replace(end=deadline))
+        return operations
+
+    def change(
+        self, connection: Connection, request: bytes, key: str, verb: str, argument: str, is_fill: bool = False
+    ) -> bytes:
+        """Sends a request that may change a key, and records what its reply says, unless that is a number."""
         start = time.monotonic()
+        owes = request.startswith((b"set ", b"delete "))
         try:
             line = connection.ask_line(request)
-        except TimeoutError:
-            self.note(key, verb, argument, start, NEVER, UNKNOWN)
-            raise
-        except (OSError, ServerClosed):
-            self.note(key, verb, argument, start, time.monotonic() + FORWARD_SECONDS + SLACK_SECONDS, UNKNOWN)
+        except (OSError, ServerClosed) as error:
+            is_timeout = isinstance(error, TimeoutError)
+            end = NEVER if is_timeout else time.monotonic() + FORWARD_SECONDS + SLACK_SECONDS
+            self.note(key, verb, argument, start, end, UNKNOWN)
+            # A node that closes the connection without a partial reply may not have read the request.
+            if owes and (is_timeout or (isinstance(error, ServerClosed) and error.received)):
+                self.note_debt(key, verb, start)
             raise
         end = time.monotonic()
-        self._has_failed = line.startswith(b"SERVER_ERROR") or (line == b"NOT_STORED" and request.startswith(b"set "))
-        if line.startswith(b"SERVER_ERROR"):
+        self._has_failed = line.startswith(b"SERVER_ERROR") or (line == b"NOT_STORED" and owes)
+        if self._has_failed and owes:
+            self.note_debt(key, verb, start)
+        if line in REFUSALS or (line == b"NOT_STORED" and owes):
+            return line  # A read of its value would be one of a value that nobody wrote.
+        # A fill is refused early even if it was sent to a silent owner.
+        if self._has_failed or (line == b"NOT_STORED" and is_fill):
             # Other requests under way have their time, counted from when the node read them.
             is_steady = self.world.is_steady(self._node, start, end)
             given_up = max(end, start + FORWARD_SECONDS) if is_steady else end + FORWARD_SECONDS
             self.note(key, verb, argument, start, given_up + SLACK_SECONDS, UNKNOWN)
-        elif line == b"NOT_STORED" and request.startswith(b"add "):
-            # A lost owner may have stored the value, and served it, before the key was emptied.
-            self.note(key, verb, argument, start, end, UNKNOWN)
-        elif line in (b"STORED", b"DELETED", b"NOT_FOUND", b"HD", b"NF") and verb != "incr":
-            if verb != "cas" or line == b"STORED":
-                self.note(key, verb if line != b"NOT_FOUND" else "delete", argument, start, end, OK)
+        elif line in (b"NOT_STORED", b"EXISTS"):
+            self.note(key, "find", "", start, end, OK)
+        elif line in (b"DELETED", b"NOT_FOUND"):
+            self.note(key, "delete", "", start, end, OK)
+        elif line == b"STORED":
+            self.note(key, verb, argument, start, end, OK)
+        else:
+            assert verb == "incr" and line.isdigit(), f"{request[:60]!r} got {line!r}"
         return line
 
     # Requests
@@ -129,21 +159,27 @@ class Client(threading.Thread):
             key = f"{self.working_on}-hot{self.random.randrange(HOT_KEYS)}"
             connection = self.route(connection, key)
             if self.random.random() < 0.97:
-                return self.get(connection, key)
+                self.get(connection, key)
+                return None
             return self.set(connection, key)
         if draw < 0.55:
             key = f"{self.working_on}-count{self.random.randrange(COUNTERS)}"
             return self.count_up(self.route(connection, key), key)
+        if draw < 0.58:
+            # No client reads these keys, so an `add` of one is never a fill.
+            key = f"{self.working_on}-claim{self.random.randrange(CLAIMS)}"
+            return self.random.choice([self.add, self.delete])(self.route(connection, key), key)
         key = f"{self.working_on}-key{self.random.randrange(KEYS)}"
         connection = self.route(connection, key)
         if draw < 0.75:
-            self.get(connection, key)
+            if self.get(connection, key) is None:
+                self.add(connection, key, is_fill=True)
         elif draw < 0.86:
             self.set(connection, key)
         elif draw < 0.90:
             self.set_quietly(connection, key)
         elif draw < 0.93:
-            self.change(connection, b"delete %b\r\n" % key.encode(), key, "delete", "")
+            self.delete(connection, key)
         else:
             self.swap(connection, key)
 
@@ -152,7 +188,7 @@ class Client(threading.Thread):
         text = f"{self.name}.{self.count}"
         return text + "." + "x" * 20_000 if self.random.random() < 0.02 else text
 
-    def get(self, connection: Connection, key: str) -> None:
+    def get(self, connection: Connection, key: str) -> bytes | None:
         start = time.monotonic()
         if self.random.random() < 0.5:
             line = answered(connection.ask_line(b"get %b\r\n" % key.encode()))
@@ -161,11 +197,20 @@ class Client(threading.Thread):
             line = answered(connection.ask_line(b"mg %b v\r\n" % key.encode()))
             value = None if line == b"EN" else connection.read_exactly(int(line.split()[1]) + 2)[:-2]
         self.note(key, "get", "", start, time.monotonic(), short(value))
+        return value
 
     def set(self, connection: Connection, key: str) -> None:
         value = self.value()
         request = b"set %b 0 0 %d\r\n%b\r\n" % (key.encode(), len(value), value.encode())
         self.change(connection, request, key, "set", short(value.encode()))
+
+    def add(self, connection: Connection, key: str, is_fill: bool = False) -> None:
+        value = self.value()
+        request = b"add %b 0 0 %d\r\n%b\r\n" % (key.encode(), len(value), value.encode())
+        self.change(connection, request, key, "set", short(value.encode()), is_fill)
+
+    def delete(self, connection: Connection, key: str) -> None:
+        self.change(connection, b"delete %b\r\n" % key.encode(), key, "delete", "")
 
     def set_quietly(self, connection: Connection, key: str) -> None:
         """Writes without asking for an answer, and reads at once."""
@@ -186,6 +231,7 @@ class Client(threading.Thread):
         if found is None:
             # A write that got a soft answer is dropped silently, and its key is a miss on that node.
             self.note(key, "set", short(value), start, end + SLACK_SECONDS, UNKNOWN)
+            self.note_debt(key, "set", start)
         else:
             self.note(key, "set", short(value), start, end, QUIET)
         self.note(key, "get", "", start + 1e-7, end, short(found))
@@ -210,8 +256,6 @@ class Client(threading.Thread):
         if line.isdigit():
             return self.note(key, "incr", "", start, time.monotonic(), counted(line))
         if line == b"NOT_FOUND":
-            # This may be a soft answer, so it proves no more than a miss.
-            self.note(key, "get", "", start, time.monotonic(), MISS)
             base = self.random.getrandbits(40) | 1
             first = b"%d" % (base * COUNTER_ROOM)
             self.change(connection, b"add %b 0 0 %d\r\n%b\r\n" % (name, len(first), first), key, "set", f"{base}:0")

@@ -6,12 +6,15 @@ import signal
 import subprocess
 import time
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
+from unittest import mock
 
 from blackbox.guests import ask
 from blackbox.threads import loops
 from blackbox.threads import stopped as one_thread_stopped
 from world import World
+
+SWITCHES = "UNSAFE_FOR_TESTS_ONLY_KILN"
 
 #: A fault: what it is called, and the generator that breaks before its `yield` and mends behind it.
 Fault = Callable[[World, random.Random], Iterator[str]]
@@ -187,6 +190,45 @@ def lock_out(world: World, draw: random.Random) -> Iterator[str]:
         world.nodes[guest].process.send_signal(signal.SIGHUP)
 
 
+def cut_off(world: World, draw: random.Random) -> Iterator[str]:
+    """One node, every second time a guest, reaches no other, while its clients go on."""
+    number = draw.choice(world.near if world.near and draw.random() < 0.5 else range(len(world.nodes)))
+    world.network.cut([number], [other for other in range(len(world.nodes)) if other != number])
+    yield f"n{number} is cut off"
+    world.network.heal()
+
+
+def fill_ledger(world: World, draw: random.Random) -> Iterator[str]:
+    """A node, a guest if there is one, starts again with room for about 16 owed deletes, and is cut off."""
+    number = draw.choice(world.near or range(len(world.nodes)))
+    world.nodes[number].stop()
+    with mock.patch.dict(os.environ, {SWITCHES: f"{os.environ[SWITCHES]},small-ledger"}):
+        world.restart(number)
+    # The caller reports a cluster that does not heal.
+    world.wait_for(world.is_whole, 30)
+    world.network.cut([number], [other for other in range(len(world.nodes)) if other != number])
+    yield f"n{number} is cut off with a small ledger"
+    world.overflows += int(world.nodes[number].statistics("cluster")["cluster_owed_delete_overflows"])
+    world.network.heal()
+
+
+def stop_majority(world: World, draw: random.Random) -> Iterator[str]:
+    """A majority of the voters is paused, killed or stopped in order."""
+    voters = sorted(int(name[1:]) for name in world.nodes[world.leader()].verb("raft")["voters"])
+    numbers = draw.sample(voters, len(voters) // 2 + 1)
+    way = draw.choice([signal.SIGSTOP, signal.SIGKILL, signal.SIGTERM])
+    with ExitStack() as undoing:
+        for number in numbers:
+            if way == signal.SIGSTOP:
+                undoing.enter_context(stopped(world, number))
+            else:
+                world.nodes[number].process.send_signal(way)
+                undoing.callback(world.restart, number)
+        for number in numbers if way != signal.SIGSTOP else ():
+            world.nodes[number].process.wait(60)
+        yield f"the majority {sorted(numbers)} got {way.name}"
+
+
 @contextmanager
 def stopped(world: World, number: int) -> Iterator[None]:
     """That process does nothing."""
@@ -227,6 +269,12 @@ FAULTS: dict[str, tuple[Fault, float, float]] = {
 }
 #: The faults that make only a guest's requests fail, while it still reaches an owner.
 GUEST_FAULTS: dict[str, tuple[Fault, float, float]] = {"wall-off": (wall_off, 1, 5), "lock-out": (lock_out, 1, 5)}
+#: The faults that outlast the five seconds for which a delete waits.
+OUTAGE_FAULTS: dict[str, tuple[Fault, float, float]] = {
+    "cut-off": (cut_off, 6, 60),
+    "stop-majority": (stop_majority, 6, 60),
+    "fill-ledger": (fill_ledger, 6, 12),
+}
 
 
 @contextmanager

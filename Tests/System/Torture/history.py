@@ -5,8 +5,11 @@ A line of a file is ``client key verb argument start end answer``, times in seco
 - ``get``: the answer is the value, or ``miss``.
 - ``set V``: ``ok``, or ``unknown``.
 - ``delete``: ``ok`` (also where there was nothing to delete), or ``unknown``.
-- ``cas OLD>NEW``: ``ok`` where NEW took the place of OLD; a refusal tells nothing and is no entry.
+- ``cas OLD>NEW``: ``ok`` where NEW took the place of OLD; ``NOT_FOUND`` is a ``delete``, also for ``incr``.
 - ``incr``: the answer is the number, ``BASE:N``; each counter is set to a BASE of its own, and N rises from 0.
+- ``find``: ``ok``. The reply says that the key has some value: ``NOT_STORED`` for ``add``, or ``EXISTS`` for ``cas``.
+- ``owe``: ``ok``. A node has received a ``set`` or ``delete`` and not acknowledged it. From ``end`` on, no value from
+  before ``start`` may be read.
 
 A write without an answer (``noreply``) whose connection has got a hit for a later read of the same key has ``quiet`` for
 an answer; ``end`` is then that of the later answer.

@@ -64,7 +64,7 @@ SAVE_TO_FAULTS: dict[str, tuple[Fault, float, float]] = {"reboot-all": (reboot_a
 #: The faults after which an item can only have come from a file.
 TOTAL_RESTARTS = ("kill-all", "reboot-all")
 #: The faults that backups need not survive: they can hit several machines, or one while keys move.
-BEYOND_BACKUPS = (*TOTAL_RESTARTS, "kill-two", "split", "skip-files", "cross")
+BEYOND_BACKUPS = (*TOTAL_RESTARTS, "kill-two", "stop-majority", "split", "skip-files", "cross")
 
 
 class Witnesses:

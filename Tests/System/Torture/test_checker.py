@@ -91,6 +91,27 @@ def test_it_agrees_with_trying_all_orders() -> None:
     assert min(verdicts.values()) > 1_000, f"the draw is one-sided: {verdicts}"
 
 
+def test_the_rules_for_finds_and_owed_deletes_agree_with_their_definitions() -> None:
+    draw = random.Random(130)
+    verdicts = {True: 0, False: 0}
+    for _ in range(6_000):
+        history = [one for one in small_history(draw) if one.verb != "cas" and one.answer != UNKNOWN]
+        if check(history):
+            continue
+        start = draw.randint(0, 14) + 0.77
+        extra = Operation("x", "k", draw.choice(["find", "owe"]), "", start, start + draw.randint(0, 2) + 0.1, OK)
+        sets, deletes, reads = ([one for one in history if one.verb == verb] for verb in ("set", "delete", "get"))
+        if extra.verb == "find":
+            gone = [one for one in deletes if one.end < extra.start]
+            expected = any(one.start < extra.end and all(d.start < one.end for d in gone) for one in sets)
+        else:
+            older = {one.argument or one.answer for one in sets + reads if one.end < extra.start} - {MISS}
+            expected = not any(one.answer in older and one.start > extra.end for one in reads)
+        assert (check([*history, extra]) == []) == expected, "\n".join(map(str, [*history, extra]))
+        verdicts[expected] += 1
+    assert min(verdicts.values()) > 300, f"the draw is one-sided: {verdicts}"
+
+
 def long_history(count: int, seed: int) -> list[Operation]:
     """Returns the history of 20 clients and 20 registers that keep the promise."""
     draw = random.Random(seed)

@@ -10,7 +10,7 @@ from violations import Kind, Violation, kinds_in, kinds_line
 
 SOURCES = Path(__file__).resolve().parents[3] / "Sources/Node/NodeTransport/UnsafeSwitches.swift"
 #: Switches that break no promise.
-HARMLESS = {"forgive-at-once", "former-protocol", "few-versions", "follow-quickly", "force-flash"}
+HARMLESS = {"forgive-at-once", "former-protocol", "few-versions", "follow-quickly", "force-flash", "small-ledger"}
 
 
 def found(*kinds: Kind) -> str:

@@ -11,14 +11,15 @@ from blackbox.waiting import wait_until
 from checker import check
 from clients import Client
 from crossings import CROSS, HashedTraffic, HashingClient
+from debts import Debts
 from driver import Driver, parse, parser, set_switches
-from faults import FAULTS, GUEST_FAULTS
+from faults import FAULTS, GUEST_FAULTS, OUTAGE_FAULTS
 from guards import Guard, check_fences, check_locks
 from history import Operation
 from kept_items import MEMORY_FILE_FAULTS, SAVE_TO_FAULTS, Witnesses
 from status_judge import LONG_FAULTS, LONG_SECONDS, StatusJudge
 from violations import Kind, Violation
-from world import World
+from world import DELIVERY_SECONDS, World
 
 #: Faults in one chapter: its keys are judged together, and forgotten.
 CHAPTER_FAULTS = 4
@@ -27,6 +28,11 @@ CHAPTER_FAULTS = 4
 def faults_of(options: argparse.Namespace) -> dict:
     """Returns the faults that apply to nodes with these options."""
     faults = FAULTS | (GUEST_FAULTS if options.near else {})
+    if options.longest_outage:
+        for name, (fault, least, most) in OUTAGE_FAULTS.items():
+            faults[name] = (fault, min(least, options.longest_outage), min(most, options.longest_outage))
+        if options.backups:
+            del faults["fill-ledger"]  # No flush may stand in for the delete of a backed-up key.
     return faults | (MEMORY_FILE_FAULTS if options.memory_file else {}) | (SAVE_TO_FAULTS if options.save_to else {})
 
 
@@ -35,7 +41,7 @@ class Torture(Driver):
 
     def __init__(self, options: argparse.Namespace):
         super().__init__(options, faults_of(options))
-        self.counts = {"operations": 0, "unknown": 0, "misses": 0, "hits": 0}
+        self.counts = {"operations": 0, "unknown": 0, "misses": 0, "hits": 0, "owed deletes": 0}
         #: The reads that each process of a near node has served from its copies, by its process ID.
         self.near_reads: dict[int, int] = {}
         #: The long faults of guests that have not tested the owners' status.
@@ -82,6 +88,8 @@ class Torture(Driver):
         )
         for fault, count in witnesses.kept.items():
             self.say(f"{count} items were kept across {fault}")
+        if self.injected["fill-ledger"]:
+            self.say(f"{world.overflows} writes found a ledger full")
         if options.backups:
             self.say(f"{witnesses.protected} protected items were checked")
         near_reads = sum(self.near_reads.values())
@@ -89,7 +97,8 @@ class Torture(Driver):
             self.say(f"at least {near_reads} reads from the copies of near nodes")
         has_copied = near_reads > 0 or not options.near
         has_seen = self.counts["hits"] > 0 and tenures > 0 and all(witnesses.kept.values()) and has_copied
-        return self.report(has_seen and not self.unjudged)
+        has_overflowed = world.overflows > 0 or not self.injected["fill-ledger"]
+        return self.report(has_seen and has_overflowed and not self.unjudged)
 
     def client(self, world: World, traffic: HashedTraffic | None, number: int) -> Client:
         """Returns a client; with hashed traffic, every third one hashes too."""
@@ -107,17 +116,20 @@ class Torture(Driver):
         end = time.monotonic() + self.options.time
         deck: list[str] = []
         faults = 0
+        debts = Debts(world)
         time.sleep(1)
         # Each fault that was asked for by name happens at least once.
         while (time.monotonic() < end or faults < len(self.options.fault or [])) and not self.violations:
             deck = deck or self.deck()
             fault = deck.pop()
             witnesses.write()
-            if not self.break_once(world, fault):
-                return
+            with debts.writing():
+                if not self.break_once(world, fault):
+                    return
             self.violations += witnesses.check(fault)
             faults += 1
-            time.sleep(self.draw.uniform(0.8, 1.6))
+            time.sleep(DELIVERY_SECONDS + self.draw.uniform(0, 0.4))
+            self.judge_history(debts.history())
             self.count_near_reads(world)
             if faults % CHAPTER_FAULTS == 0:
                 self.end_chapter(clients)
@@ -176,7 +188,11 @@ class Torture(Driver):
         operations: list[Operation] = []
         for client in clients:
             for number in [chapter] if chapter is not None else list(client.logs):
-                operations += client.logs.pop(number, [])
+                operations += client.take_history(number)
+        self.judge_history(operations)
+
+    def judge_history(self, operations: list[Operation]) -> None:
+        self.counts["owed deletes"] += sum(one.verb == "owe" for one in operations)
         self.counts["operations"] += len(operations)
         self.counts["unknown"] += sum(one.answer == history.UNKNOWN for one in operations)
         reads = [one.answer for one in operations if one.verb == "get"]
@@ -197,7 +213,7 @@ class Torture(Driver):
 
 
 def main(arguments: list[str]) -> int:
-    words = parser(__doc__, FAULTS | GUEST_FAULTS | MEMORY_FILE_FAULTS | SAVE_TO_FAULTS)
+    words = parser(__doc__, FAULTS | GUEST_FAULTS | OUTAGE_FAULTS | MEMORY_FILE_FAULTS | SAVE_TO_FAULTS)
     words.add_argument("--nodes", type=int, default=5)
     words.add_argument("--near", type=int, default=0, help="near nodes in addition, which clients ask like any node")
     words.add_argument("-t", "--threads", type=int, default=2, help="event loops of each node")
@@ -207,8 +223,11 @@ def main(arguments: list[str]) -> int:
     words.add_argument("--save-to", action="store_true", help="nodes save their items when they stop")
     words.add_argument("--backups", action="store_true", help="all keys are backed up, and must survive one machine's faults")
     words.add_argument("--long-faults", type=int, default=0, help="judge kiln status, and end with this many long faults")
+    words.add_argument("--longest-outage", type=float, default=0, help="add the long outages, of up to this many seconds")
     options = parse(words, arguments)
     for fault in set(options.fault or []) - {*faults_of(options), CROSS}:
+        if fault in OUTAGE_FAULTS:
+            words.error(f"--fault {fault} needs --longest-outage{', without --backups' * (fault == 'fill-ledger')}")
         if fault in GUEST_FAULTS:
             words.error(f"--fault {fault} needs --near")
         words.error(f"--fault {fault} needs {'--save-to' if fault in SAVE_TO_FAULTS else '--memory-file'}")

@@ -25,6 +25,8 @@ class Kind(StrEnum):
     LOST_UPDATE = "lost update"
     #: A value or a number that nobody has written, or not yet.
     INVENTED_VALUE = "invented value"
+    #: A reply said that a key has a value, although it could have none.
+    FALSE_REPLY = "false reply"
     #: Two holders, a lock that ends too early, or tokens that do not rise.
     BROKEN_LOCK = "broken lock"
     #: A write with a former holder's token was stored.

@@ -22,6 +22,8 @@ _CPU_GROUPS = Path("/sys/fs/cgroup/cpu")
 DISK_BYTES = 48 << 20
 #: With server lists these keys are backed up, because a restart of all nodes discards every other item.
 LASTING_PREFIX = "lasting-"
+#: The time after an outage in which owed deletes must arrive.
+DELIVERY_SECONDS = 1.0
 
 
 def shift_clocks(seconds: int) -> None:
@@ -74,8 +76,12 @@ class World(RecommendedCluster):
         self.deaths: list[str] = []
         #: Which nodes have stood still, or nearly, and when.
         self.pauses: list[tuple[int, float, float]] = []
+        #: Which nodes have got a new process, and when.
+        self.restarts: list[tuple[int, float]] = []
         #: The number of restarts in place that succeeded.
         self.restarts_in_place = 0
+        #: The number of writes that found a ledger of owed deletes full.
+        self.overflows = 0
         # `kiln init` refuses to back up all keys, and writes no near node's folder for clients with a server list.
         flags = ["--backup", "*" if backs_up else f"{LASTING_PREFIX}*"] * (backs_up or has_server_lists)
         flags += ["--after-outage", "auto"] * has_server_lists
@@ -122,6 +128,7 @@ class World(RecommendedCluster):
         node = self.nodes[number]
         if node.process.poll() not in (None, 0, -signal.SIGKILL):
             self.deaths.append(f"n{number} has ended with {node.process.returncode}: {node.log()[-2000:]}")
+        self.restarts.append((number, time.monotonic()))
         super().restart(number)
 
     def command(self, number: int, *words: str) -> list[str]:
@@ -174,6 +181,19 @@ class World(RecommendedCluster):
     def is_calm(self, start: float, end: float) -> bool:
         """Returns true if nothing was broken in that time, so that all keys kept their owners."""
         return not any(start < last and first < end for first, last in self.troubles)
+
+    def delivery_deadline(self, number: int, start: float, end: float) -> float | None:
+        """Returns the time by which a node must have delivered the delete that a request owes.
+
+        That is a second after the cluster has next healed. Returns None if it has not, or if the process has ended.
+        """
+        deadline = None
+        for first, last in self.troubles:
+            if start < last and (deadline is None or first < deadline):
+                deadline = max(last, end) + DELIVERY_SECONDS
+        if deadline is None or any(number == node and start < when < deadline for node, when in self.restarts):
+            return None
+        return deadline
 
     def is_whole(self) -> bool:
         """Returns true if all nodes serve by the same table, and it contains all members."""
