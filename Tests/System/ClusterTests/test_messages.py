@@ -227,7 +227,7 @@ def test_events_survive_a_restart_and_ignored_settings_are_reported(tmp_path: Pa
         output(node, "restart")
         wait_until(lambda: "--without-quorum serve-stale applies only" in node.log(), "the options are reported")
         assert "and this one has on: change it with `kiln follow off`" in node.log()
-        assert any("outage-answers" in line and "ignored" in line for line in node.log().splitlines())
+        assert "ignoring these options: --outage-answers soft" in node.log()
         after = texts()
         assert set(before) <= set(after) and any("secret:" in text for text in before)
         assert [sum(word in text for text in after) for word in ("secret:", "after-outage is now")] == [1, 1]

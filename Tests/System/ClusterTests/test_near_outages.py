@@ -294,7 +294,9 @@ def test_a_busy_minute_without_network_and_a_crash_lose_no_delete_and_cost_no_ot
                 assert len(replies) == 200 and not {b"STORED", b"DELETED", b"NOT_FOUND"} & set(replies), set(replies)
                 deleted += keys
             assert time.monotonic() - began < 65, "the near node did not keep up"
+        healed = time.monotonic()
         await_delivery(near)
+        print(f"the deletes were delivered {time.monotonic() - healed:.1f} s after the network returned")
         assert figure(near, "owed_delete_overflows") == "0"
         kept = sorted({*pages, *sessions} - {*deleted})
         for reader in (member, other):

@@ -151,9 +151,11 @@ def test_no_write_goes_into_a_link_that_a_partition_has_left_in_a_backoff(apart:
     cluster.network.cut([2], [0, 1])
 
     def is_backed_off() -> bool:
-        command = ["ip", "netns", "exec", cluster.network.names[2], "ss", "-tno", "state", "established", "dport = :21211"]
+        """The kernel goes on retransmitting if the node has closed the link."""
+        states = ("state", "established", "state", "fin-wait-1")
+        command = ["ip", "netns", "exec", cluster.network.names[2], "ss", "-tno", *states, "dport = :21211"]
         counts = re.findall(r"timer:\(on,[^,]*,(\d+)\)", subprocess.check_output(command, text=True))
-        return sum(int(count) >= 5 for count in counts) == 2
+        return sum(int(count) >= 5 for count in counts) >= 2
 
     wait_until(is_backed_off, "both links wait over 6 s for their next retransmission", 30)
     cluster.network.heal()

@@ -194,7 +194,7 @@ def test_a_cluster_with_outage_answers_errors_starts_and_owes_deletes(monkeypatc
             cluster.restart(number)
             cluster.await_ring(2)
             owner, home = cluster.nodes
-            assert re.search("outage-answers.*ignored", cluster.nodes[number].log())
+            assert "ignoring these options: --outage-answers errors" in cluster.nodes[number].log()
             keys = stored_on(cluster, 0)
             wait_until(lambda: stores(cluster.nodes[1]), "the link is open")
             with paused(owner):
