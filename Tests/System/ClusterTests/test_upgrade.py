@@ -210,7 +210,7 @@ def stores(node: Node) -> bool:
 @pytest.mark.skipif("KILN_FORMER_BINARY" not in os.environ, reason="needs an executable of the previous release")
 def test_the_deletes_that_the_previous_release_saved_are_sent(monkeypatch) -> None:
     use_previous_release(monkeypatch)
-    with Cluster([1, 0], "--voters", "1", "--drain-timeout", "0") as cluster:
+    with Cluster([1, 0], "--voters", "1", "--drain-timeout", "0", "--after-outage", "keep") as cluster:
         monkeypatch.undo()
         (owner, home), keys = cluster.nodes, stored_on(cluster, 0)
         with paused(owner):

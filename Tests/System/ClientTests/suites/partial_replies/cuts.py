@@ -4,7 +4,7 @@ from dataclasses import dataclass
 from enum import Enum
 
 BINARY_RESPONSE = b"\x81"
-#: The bytes that a node sends early, as in Sources/Core/Routing/Outages/SlowReply.swift.
+#: The bytes that a node sends early, as in Sources/Core/Routing/Recovery/SlowReply.swift.
 EARLY_TEXT = {"set": b"STORE", "delete": b"NOT_FOUN"}
 EARLY_BINARY = {"set": b"\x81\x01\0\0\0\0", "delete": b"\x81\x04\0\0\0\0"}
 #: The size of a node's first piece. Each later piece is one byte.
