@@ -136,7 +136,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Clients of {{ $labels.job }} may read stale values after a node was down"
-          runbook: "`kiln clients` says why, and which `kiln after-outage` setting to choose."
+          runbook: "Run `kiln after-outage auto`, unless the values under a key never change."
       - alert: KilnBackupsIncomplete
         expr: max by (namespace, job) (kiln_backup_unprotected_ratio) > 0
         for: 15m

@@ -32,7 +32,19 @@ extension Command {
         case .discardItems(let address, let setting, let node):
             let written = WrittenDiscarding(address: address, setting: setting, hidingAt: node)
             writer.part(written, field: 33)
-        // Older releases decode the next two as unpinning an invalid key, which does nothing.
+        case .discardAll(let member, let returned):
+            // 0.5.0 sees a `discardItems`, which gives the same table.
+            let written = WrittenDiscarding(
+                address: ClientAddress(member, isOpen: true), setting: .forget,
+                isAfterMajority: true, returned: returned)
+            writer.part(written, field: 33)
+        case .raiseGuestLimit:
+            writer.message(field: 4) { _ in }
+            writer.presentVarint(1, field: 39)
+        // Older releases decode the next three as unpinning an invalid key, which does nothing.
+        case .directClients(let node):
+            writer.presentBytes([], field: 51)
+            writer.presentFixed64(node.value, field: 38)
         case .clientRouting(let routing):
             writer.presentBytes([], field: 51)
             writer.presentVarint(UInt64(routing.rawValue), field: 34)
@@ -132,6 +144,8 @@ extension Command {
             case 35: aside = .retire(NodeID(try reader.fixed64(field)))
             case 36: command = (try reader.part(field) as BackupChange).command
             case 37: command = (try reader.part(field) as WrittenBackupReport).command
+            case 38: aside = .directClients(at: NodeID(try reader.fixed64(field)))
+            case 39: answer = try reader.bool(field) ? .raiseGuestLimit : nil
             case 40: command = .backupRoles(avoiding: (try reader.part(field) as NodeList).nodes)
             case 41: answer = .failOver(fast: try reader.bool(field))
             case 42: answer = .listWitnesses((try reader.part(field) as NodeList).nodes)

@@ -38,8 +38,18 @@ public enum Command: Equatable, Sendable {
     case afterOutage(AfterOutage)
     /// Invalidates the items of a client address that has closed or reopened.
     ///
-    /// The node `hidingAt` has reopened it, and hides all older values from then on.
+    /// The node `hidingAt` has reopened it, and hides all older values from then on. The setting is
+    /// `keep` if the address has no items to discard.
     case discardItems(ClientAddress, AfterOutage, hidingAt: NodeID? = nil)
+    /// Invalidates a member's keys and all whose address is unknown, after the majority has
+    /// stopped.
+    ///
+    /// Each member with known keys takes one command, and the last one lists the new processes.
+    case discardAll(keysOf: Member, returned: [Member])
+    /// Starts a new epoch, before which a guest that has crashed hides all values.
+    case raiseGuestLimit
+    /// Records that a client other than a guest has written at a node, without a new epoch.
+    case directClients(at: NodeID)
     /// Changes the prefixes of the keys that are backed up.
     case backUp(adding: [[UInt8]], removing: [[UInt8]])
     /// Records that an owner's backup is complete, or gives the owner another backup node.

@@ -20,7 +20,7 @@ extension ControlPlaneInstance {
         leaderState?.nextLook = now.advanced(by: .milliseconds(settings.lookMilliseconds))
         leaderState?.governedIndex = appliedIndex
         noteAbsentVoters(at: now)
-        guard !isGoverning else { return }
+        guard !isGoverning, !governMajority(at: now, &effects) else { return }
         changeVotersIfUrgent(topology, at: now, &effects)
         guard !isGoverning else { return }
         let urgent =

@@ -95,7 +95,7 @@ extension ControlPlaneInstance {
             hasNoVote(asOf: response.commitIndex)
         }
         guard state.topology != nil else { return }
-        reopening.commitIndex = reopening.commitIndex ?? response.commitIndex
+        ownAddress.commitIndex = ownAddress.commitIndex ?? response.commitIndex
         continueReopening(&effects)
         settled.learn(response.settledEpoch)
         flushing.sweptEverywhere = max(flushing.sweptEverywhere, response.sweptFlush)

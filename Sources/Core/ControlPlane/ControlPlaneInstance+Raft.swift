@@ -338,6 +338,7 @@ extension ControlPlaneInstance {
             let members = Set(
                 raft.configuration.members + (state.topology?.members ?? []).map(\.id))
             leaderState?.removeDeparted(at: now, isMember: members.contains)
+        case .discardAll(let member, []): leaderState?.discarded.append(member.id)
         default: break
         }
     }

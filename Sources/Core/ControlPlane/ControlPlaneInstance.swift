@@ -55,6 +55,10 @@ public struct ControlPlaneInstance: Sendable {
         case backup(BackupReport)
         /// All shards have completed the restamping of this epoch, which a crossing waits for.
         case itemsRestamped(epoch: UInt64)
+        /// A client other than a guest or one of Kiln's tools has written at this node's address.
+        case clientWrote
+        /// A guest hides the values from before this epoch, which the table does not allow yet.
+        case guestAwaits(bound: UInt64)
         /// A client's or operator's request; answered by ``Effect/answered(ticket:_:)``.
         case request(Request, ticket: UInt64)
         /// The request's client has disconnected; only needed for lock requests.
@@ -173,7 +177,7 @@ public struct ControlPlaneInstance: Sendable {
     /// Committed flushes that are not answered until every owner has learned of them.
     var spreading: [SpreadingRequest] = []
     var leaving: Leaving?
-    var reopening = Reopening()
+    var ownAddress = OwnAddress()
     var restart: OwnRestart
     /// Recently removed members, with their boot IDs and the reasons.
     var removedMembers: [(id: NodeID, bootID: UInt64, departure: Departure)] = []
@@ -290,6 +294,10 @@ public struct ControlPlaneInstance: Sendable {
         case .handOff(let news): report(news, at: now, &effects)
         case .backup(let news): report(news, at: now, &effects)
         case .itemsRestamped(let epoch): itemsRestamped(epoch, at: now, &effects)
+        case .clientWrote:
+            ownAddress.hasClients = true
+            reportClients(at: now, &effects)
+        case .guestAwaits(let bound): allow(guestBound: bound, at: now, &effects)
         case .request(let request, let ticket):
             take(request, ticket, at: now, &effects)
         case .abandoned(let ticket): abandon(ticket, at: now, &effects)
@@ -311,6 +319,7 @@ public struct ControlPlaneInstance: Sendable {
         expireLease(at: now, &effects)
         redeemLease(at: now, &effects)
         continueReopening(&effects)
+        reportClients(at: now, &effects)
         govern(at: now, &effects)
         expireRequests(at: now, &effects)
         proposeFlushes(at: now, &effects)

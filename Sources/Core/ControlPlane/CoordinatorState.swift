@@ -106,6 +106,7 @@ public struct CoordinatorState: Equatable, Sendable {
         case .clientRouting(let routing) where topology?.followMode != .off:
             addresses.routing = routing
         case .retire(let node): addresses.retire(node)
+        case .directClients(let node): addresses.recordClients(at: node)
         case .backUp where topology?.mayChangeBackupList == false: reason = .switching
         case .backup(let report, let owner)
         where report.status == .counted
@@ -157,6 +158,9 @@ extension Topology {
             let next = try AddressKeys(of: address.member, in: self)
                 .discarding(setting, mayReturn: !address.isOpen)
             return node.map(next.hidingOlderValues) ?? next
+        case .discardAll(let member, _):
+            return try AddressKeys(of: member, in: self).discarding(.forget, mayReturn: false)
+        case .raiseGuestLimit: return try raisingGuestLimit()
         case .backUp(let added, let removed): return try backingUp(adding: added, removing: removed)
         case .backup(let report, let owner) where report.status == .complete:
             return try completingBackup(report.id, of: owner)
@@ -174,7 +178,8 @@ extension Topology {
         case .endHandOff(let id): return try endingHandOff(id)
         case .abortHandOff(let id): return try abortingHandOff(id)
         case .beginCold(let id): return try startingEmpty(id)
-        case .flushPrefixes, .pin, .unpin, .steer, .lock, .clientRouting, .retire: return nil
+        case .flushPrefixes, .pin, .unpin, .steer, .lock, .clientRouting, .retire, .directClients:
+            return nil
         }
     }
 
@@ -201,6 +206,7 @@ extension CoordinatorState {
         for node in addresses.retired { writer.presentFixed64(node.value, field: 35) }
         for entry in backups.entries { writer.part(entry, field: 36) }
         for node in addresses.failed { writer.presentFixed64(node.value, field: 37) }
+        for node in addresses.withClients { writer.presentFixed64(node.value, field: 38) }
         for pin in pins.pins { writer.part(pin, field: 50) }
         for change in operatorOverrides.changes {
             writer.part(WrittenOverride(change), field: 55)
@@ -238,6 +244,7 @@ extension CoordinatorState {
                         in: backups.entries.count, limit: HashRing.memberLimit, field)
                     backups.entries.append(try reader.part(field))
                 case 37: addresses.recordFailure(of: NodeID(try reader.fixed64(field)))
+                case 38: addresses.recordClients(at: NodeID(try reader.fixed64(field)))
                 // Invalid pins and overrides are dropped.
                 case 50: _ = pins.set(try reader.part(field))
                 case 55:

@@ -52,6 +52,8 @@ struct LeaderState: Sendable {
     /// Members that the routing table rejected, which are not proposed again until the membership
     /// changes.
     var refused: [Member] = []
+    /// The members whose keys have been discarded since the majority has returned.
+    var discarded: [NodeID] = []
     /// Each learner's latest boot ID, and the time at which it was first seen.
     private var bootIDs: [(id: NodeID, bootID: UInt64, since: Instant)] = []
     /// The time of the next check for needed changes; applying a new entry triggers one sooner.

@@ -87,6 +87,8 @@ enum Purpose: Equatable, Sendable {
     case governing
     /// A report on this node's backup.
     case backup
+    /// A report on this node's clients or guests.
+    case address
     /// This node's graceful departure.
     case leaving
 }

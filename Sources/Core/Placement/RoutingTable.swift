@@ -69,16 +69,19 @@ public struct RoutingTable: Sendable {
     /// Creates the routing table of `topology` for the node `own`.
     ///
     /// This sorts all ring points, which in a release build takes about a millisecond per thousand
-    /// members of weight 1.
+    /// members of weight 1. A guest passes its own bound, which the topology does not list.
     ///
     /// - Throws: ``PlacementError`` if the topology is invalid, which cannot happen for a validated
     ///   topology.
-    public init(_ topology: Topology, for own: NodeID) throws(PlacementError) {
+    public init(
+        _ topology: Topology, for own: NodeID, guestBound: UInt64 = 0
+    ) throws(PlacementError) {
         let layout = topology.layout
         self.topology = topology
         epoch = topology.epoch
         ownIndex = topology.memberIndex(of: own)
-        addressBound = topology.addressBounds.epoch(of: own)
+        let bounds = topology.addressBounds
+        addressBound = max(bounds.epoch(of: own), min(guestBound, bounds.guestLimit))
         arcCount = layout.marks.count
         placement = topology.placement
         isByHash = placement.isByHash

@@ -223,7 +223,9 @@ extension ClusterRouter {
         // This node's table is at least as new as the sender's, so it has the sender's bound.
         guard let gate, let sender else { return }
         served?.sender = sender
-        served?.addressBound = gate.pointee.table.topology.addressBounds.epoch(of: sender)
+        guard gate.pointee.table.topology.addressBounds.newest > 0 else { return }
+        let bound = addressBound(ofSender: sender)
+        served?.addressBound = bound
     }
 
     /// Returns the request being executed, if `connection` is a link from another node.

@@ -149,7 +149,7 @@ public struct ClusterRouter: ~Copyable {
     mutating func disconnect(_ connection: ConnectionNumber) -> Int {
         fills.disconnect(connection, &forwarder, &responder)
         forwarder.recover(closed: connection, &responder)
-        if responder.replies.isPeer(connection) { guests.links[connection] = nil }
+        if responder.replies.isPeer(connection) { guests.remove(connection) }
         return responder.disconnect(connection)
     }
 

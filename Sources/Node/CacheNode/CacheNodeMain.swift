@@ -59,13 +59,13 @@ public enum CacheNodeMain {
         let memory = try MemoryFile.open(
             configuration.memory, manager, logger, canRestart: true,
             inheriting: inheritance?.memory)
-        if configuration.beginsEmpty, inheritance?.isOutage ?? true { memory?.discardItems() }
+        configuration.applyAfterOutage(to: memory, wasOutage: inheritance?.isOutage)
         let clock = memory?.clock ?? NodeClock()
         var start: (any NodeStart)?
         if let told = configuration.cluster, let guest = told.guest {
             start = try GuestStart(
                 told, guest, clock, loops: configuration.threads,
-                handover: inheritance?.record.cluster ?? [])
+                handover: inheritance?.record.cluster)
         } else if var told = configuration.cluster, let sockets, let client = listeners.first {
             told.keepsItems = configuration.keepsItemsAfterStop
             start = try ClusterStart(
@@ -105,6 +105,7 @@ public enum CacheNodeMain {
         SettingsFiles.shared.repeatReloads { Self.reload(shared, by: reload) }
         SettingsFiles.shared.finishStart()
         try flash?.start(delivering: shared.inboxes)
+        memory?.markServing()
         let threads = try Self.start(shared)
         let reader = try shared.startLoading()
         if reader != nil { Fallback.dropItems() }

@@ -42,7 +42,7 @@ public final class HostedNode: Sendable {
         try configuration.validate()
         let limit = try CacheNodeMain.raiseDescriptorLimit(for: configuration)
         let memory = try MemoryFile.open(configuration.memory, nil, logger)
-        if configuration.beginsEmpty { memory?.discardItems() }
+        configuration.applyAfterOutage(to: memory)
         let shards: ShardTable
         do throws(NodeError) { shards = try ShardTable(configuration, in: memory) } catch {
             memory?.release()
@@ -64,6 +64,7 @@ public final class HostedNode: Sendable {
             throw error
         }
         do throws(NodeError) {
+            memory?.markServing()
             let node = HostedNode(try startThreads(shared))
             shared.announce("serving on")
             return node

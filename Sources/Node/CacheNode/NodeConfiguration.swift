@@ -3,6 +3,7 @@ public import NodeControl
 internal import NodeMemory
 public import NodeTransport
 public import NodeViews
+public import Placement
 public import Routing
 public import TLS
 
@@ -115,8 +116,8 @@ public struct NodeConfiguration: Equatable, Sendable {
     public var saveFile: String?
     /// The timeout for saving items, in seconds (`--save-timeout`).
     public var saveSeconds = 10
-    /// True if a standalone node discards the items of its previous process (`--after-outage`).
-    public var beginsEmpty = false
+    /// The choice of `--after-outage` for a standalone node; nil for the default.
+    public var afterOutage: AfterOutage?
     /// File that holds the process id while the node runs (`-P`), or nil.
     public var pidFile: String?
     /// The user to switch to after opening the sockets (`-u`), which requires root.

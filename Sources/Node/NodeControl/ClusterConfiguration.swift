@@ -32,8 +32,8 @@ public struct ClusterConfiguration: Equatable, Sendable {
     public var ring = RingSettings(answersSoftly: true, followMode: .on)
     /// The options for a new cluster that were given, to report a cluster with other settings.
     public var foundingOptions: [FoundingOption] = []
-    /// The option that chose `ring.afterOutage`, if any, to report a cluster with another setting.
-    public var afterOutageOption: String?
+    /// True if an option chose `ring.afterOutage`, to report a cluster with another setting.
+    public var choosesAfterOutage = false
     /// The number of Raft voters (`--voters`); 0 chooses it by cluster size.
     public var voters = 0
     /// The value of `--drain-timeout`; if there is none, a service manager may extend the time.

@@ -36,6 +36,11 @@ package final class MemoryFile: Sendable {
     package let path: String
     /// True if the memory holds items of the previous process, or will load them.
     private let warmFlag = Atomic(false)
+    /// True if the memory is that of a process that did not stop in order.
+    private let crashFlag = Atomic(false)
+    package var followsCrash: Bool { crashFlag.load(ordering: .relaxed) }
+    /// The reason why `--after-outage` has discarded the previous process's items, and the time.
+    package let loss = Mutex<(text: String, unixSeconds: Int64)?>(nil)
     /// True once the log says that memory could not be returned.
     private let hasWarnedOfGrowth = Atomic(false)
     package var isWarm: Bool { warmFlag.load(ordering: .relaxed) }
@@ -231,6 +236,7 @@ package final class MemoryFile: Sendable {
                 clock = NodeClock(origin: origin)
                 savedItems = nil
                 warmFlag.store(true, ordering: .relaxed)
+                crashFlag.store(header.isServing, ordering: .relaxed)
                 // Delete the `--save-to` file, because the memory file is at least as recent.
                 if let path = settings.saveFile {
                     SavedItems.discard(path, logger)
@@ -363,11 +369,11 @@ package final class MemoryFile: Sendable {
     }
 
     /// Discards the previous process's items, which missed the writes that clients have dropped.
-    package func discardItems() {
-        discardItems(
-            because:
-                "--after-outage is forget; `kiln restart` keeps the address open and the items",
-            logger)
+    package func discardItems(because reason: String) {
+        guard isWarm else { return }
+        discardItems(because: reason, logger)
+        let seconds = clock.reading.unixSeconds
+        loss.withLock { $0 = ("this node started empty, because \(reason)", seconds) }
     }
 
     private func discardItems(because reason: String, _ logger: Logger) {
@@ -434,8 +440,12 @@ package final class MemoryFile: Sendable {
     /// Records the current time in the header; called a few times a second.
     package func recordLastUse() { header.recordTime(NodeClock.machine) }
 
+    /// Records that clients are served from now on, and so would drop writes after a crash.
+    package func markServing() { header.isServing = true }
+
     /// Records a graceful stop, so that a copy of the now unchanging file is accepted later.
     package func markStopped() {
+        header.isServing = false
         header.isMarked = false
         saveLock?.release()
     }

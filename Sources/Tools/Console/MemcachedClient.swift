@@ -133,6 +133,17 @@ public struct MemcachedClient: ~Copyable {
 // MARK: Administration
 
 extension MemcachedClient {
+    /// Tells a node that this is no client library, whose address would hide items after an outage.
+    public mutating func introduceAsTool() throws(ConsoleError) {
+        try send(line: "kiln tool")
+        do throws(ConsoleError) { _ = try replyLine() } catch {
+            // memcached and 0.5.0 do not know the command.
+            guard case .refused(_, let reply) = error,
+                reply == "ERROR" || reply.hasPrefix("CLIENT_ERROR")
+            else { throw error }
+        }
+    }
+
     /// Sends the admin command `kiln <words>` and returns the node's JSON reply.
     ///
     /// `words` holds the verb and its arguments. No word may be empty or contain a space.

@@ -50,6 +50,11 @@ final class Server {
         let isMemcached = side == .memcached && statistics.values["kiln_version"] == nil
         // Ask this first, because a server without dumps may refuse `stats settings` too.
         if isMemcached { try checkCommands() }
+        if side == .kiln, statistics.values["kiln_version"] != nil {
+            // The node then does not count this as a client that drops writes. 0.5.0 refuses it.
+            try link.send("kiln tool")
+            _ = try link.line()
+        }
         settings = try ask("stats settings")
         if let reason = objection { throw .unsuitable(server: link.name, reason: reason) }
     }

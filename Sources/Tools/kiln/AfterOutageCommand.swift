@@ -8,10 +8,12 @@ struct AfterOutageCommand: ParsableCommand {
         commandName: "after-outage",
         abstract: "Show or change which items are discarded when a node's address was down.",
         discussion: """
-            Clients with a server list drop writes while an address is down. With auto, the \
-            cluster discards the keys that it knows clients ask for there. With forget, it also \
-            discards all keys whose address it does not know. With keep, it discards nothing. A \
-            change applies to all nodes, and requires a local connection or the admin right.
+            Client libraries drop their writes while an address is down. With auto, the address \
+            then hides older items from its own clients, and all items without a backup are \
+            discarded after a majority of the nodes was down. With forget, the cluster also \
+            discards all keys that clients may ask for at that address. With keep, it hides and \
+            discards nothing. A change applies to all nodes, and requires a local connection or \
+            the admin right.
             """)
 
     @Argument(help: "The new setting; without it, the current one is shown.")

@@ -120,6 +120,7 @@ struct SetCommand: ParsableCommand {
         try options.server.reach(options.client) { address throws(ConsoleError) in
             let bytes = try valueBytes(for: address)
             var client = try MemcachedClient(to: address)
+            try client.introduceAsTool()
             let end = Self.expiryTime(of: ttl, at: Int(time(nil)))
             try client.store(key, value: bytes, flags: flags, ttlSeconds: end)
             try options.output.show(ServerReport(changes: [(key, "stored")], on: address))
@@ -178,6 +179,7 @@ struct DeleteCommand: ParsableCommand {
         var isComplete = true
         try options.show { (client, server) throws(ConsoleError) in
             var changes: [(key: String, status: String)] = []
+            try client.introduceAsTool()
             for key in keys {
                 let wasThere = try client.delete(key)
                 isComplete = isComplete && wasThere

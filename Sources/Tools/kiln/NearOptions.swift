@@ -84,6 +84,7 @@ struct NearOptions: ParsableArguments {
             settings.tls = TLSSettings(certificate: clientCert, authorities: caFile)
         }
         settings.stateDirectory = options.dataDirectory ?? Self.unitStateDirectory
+        settings.socketPath = node.unixSocketPath
         node.cluster?.guest = settings
     }
 

@@ -35,10 +35,10 @@ struct SurvivalOptions: ParsableArguments {
 
     @Option(
         help: ArgumentHelp(
-            "Items to discard when a node's address was down. auto: those that clients are known"
-                + " to ask for there; forget: also those whose address is unknown, and all of a"
-                + " standalone node; keep: none. A cluster takes it when it is created;"
-                + " `kiln after-outage` changes it. (default: auto, or keep with --save-to)",
+            "What happens to older items after an address was down. auto: it comes back empty for"
+                + " its own clients; forget: they are also discarded for all others; keep: nothing."
+                + " A cluster takes it when it is created; `kiln after-outage` changes it."
+                + " (default: auto, or keep for a standalone node with --save-to)",
             valueName: "items"))
     var afterOutage: AfterOutage?
 
@@ -125,11 +125,10 @@ struct SurvivalOptions: ParsableArguments {
         }
         node.flash = flash
         if let saveTimeout { node.saveSeconds = saveTimeout }
-        node.beginsEmpty = afterOutage == .forget && node.cluster == nil
-        node.cluster?.ring.afterOutage = afterOutage ?? (saveTo == nil ? .auto : .keep)
+        node.afterOutage = afterOutage
+        node.cluster?.ring.afterOutage = afterOutage ?? .auto
+        node.cluster?.choosesAfterOutage = afterOutage != nil
         node.cluster?.ring.backups = BackupList(backups.map(\.prefix))
-        node.cluster?.afterOutageOption =
-            afterOutage != nil ? "--after-outage" : saveTo != nil ? "--save-to" : nil
     }
 }
 

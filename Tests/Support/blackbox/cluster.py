@@ -17,6 +17,8 @@ from .waiting import wait_until
 RING_SECONDS = 60.0
 #: The flags of a cluster in which a lost node's keys have no owner for about 2 s.
 PATIENT = ("--failover", "patient")
+#: The flags of a node or cluster that hides and discards nothing after an outage.
+KEEP = ("--after-outage", "keep")
 
 
 class Node(Server):

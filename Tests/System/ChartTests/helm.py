@@ -1,4 +1,4 @@
-"""Renders the chart with Helm, against a stand-in for Kubernetes' API that stores only Secrets and StatefulSets."""
+"""Renders the chart with Helm, against a stand-in for Kubernetes' API that stores only what the chart looks up."""
 
 import json
 import os
@@ -74,6 +74,7 @@ class Helm:
         self.folder = folder
         #: The Secrets that the chart's `lookup` finds, by name.
         self.secrets = {}
+        self.services = {}
         self.stateful_sets = {}
 
     def run(self, *words):
@@ -98,6 +99,7 @@ class Helm:
 
     def _api(self):
         answers = discovery() | {f"/api/v1/namespaces/{NAMESPACE}/secrets/{n}": s for n, s in self.secrets.items()}
+        answers |= {f"/api/v1/namespaces/{NAMESPACE}/services/{name}": one for name, one in self.services.items()}
         for name, one in self.stateful_sets.items():
             answers[f"/apis/apps/v1/namespaces/{NAMESPACE}/statefulsets/{name}"] = one
 

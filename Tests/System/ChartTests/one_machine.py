@@ -21,6 +21,8 @@ class Kubernetes:
     def __init__(self, image, folder):
         self.image, self.folder = image, folder
         self.helm = Helm(folder)
+        #: The values under those of each upgrade; `connect` needs the balanced service.
+        self.common_values = {"balancedService": True}
         self.objects = {}
         self.pods = {}
         #: The number of pods that were stopped or killed.
@@ -49,7 +51,7 @@ class Kubernetes:
     def upgrade(self, values):
         """Does what `helm upgrade --install --wait` and the controllers do, without waiting minReadySeconds."""
         self.helm.secrets = {name: one for (kind, name), one in self.objects.items() if kind == "Secret"}
-        self.apply(self.helm.render(values))
+        self.apply(self.helm.render(self.common_values | values))
 
     def apply(self, objects):
         self.objects |= {(one["kind"], one["metadata"]["name"]): one for one in objects}

@@ -21,6 +21,8 @@ from traffic import Traffic, fill, share_kept
 
 @pytest.fixture
 def release(kubernetes):
+    """A release whose clients use the balanced service, and reconnect at once instead of dropping writes."""
+    kubernetes.common_values = {"balancedService": True, "settings": {"after-outage": "keep"}}
     kubernetes.upgrade({})
     kubernetes.wait_until_balanced()
     return kubernetes

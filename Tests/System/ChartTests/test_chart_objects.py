@@ -20,6 +20,7 @@ EVERYTHING = {
     "auth": {"users": ["app:secret"]},
     "tls": {"existingSecret": "tls", "requireClientCertificates": True},
     "settings": {"max-item-size": 2097152, "disable-flush-all": True},
+    "balancedService": True,
     "memoryFile": True,
     "flash": {"size": "100Gi", "storageClass": "ssd"},
     "antiAffinity": "required",
@@ -75,6 +76,20 @@ def test_the_cluster_key_is_generated_once(helm):
     assert len(base64.b64decode(base64.b64decode(first["data"]["cluster.key"]))) == 32
     helm.secrets = {"kiln-cluster-key": first}
     assert find(helm.render({"image": "kiln:next"}), "Secret") == first
+
+
+def test_only_a_release_that_asks_for_the_balanced_service_or_has_it_gets_one(helm):
+    def balanced(values):
+        objects = helm.render(values | {"sidecar": {"containers": ["web"]}})
+        (sidecar,) = patched_pod(objects)["spec"]["initContainers"]
+        services = [one for one in objects if one["kind"] == "Service" and one["spec"].get("clusterIP") != "None"]
+        assert sidecar["args"] == ["near", f"kiln{'-client' * len(services)}.shop.svc:11211"]
+        return services
+
+    assert balanced({}) == []
+    (service,) = balanced({"balancedService": True})
+    helm.services = {"kiln-client": service}
+    assert balanced({}) == [service] and balanced({"balancedService": False}) == []
 
 
 def test_scaling_restarts_no_pod_and_new_accounts_do(helm):

@@ -65,6 +65,7 @@ def test_logins_tls_zones_a_memory_file_and_flash(kubernetes, authority):
             "podLabels": {"topology.kubernetes.io/zone": "west"},
             "persistence": {"enabled": False},
             "memoryFile": True,
+            "settings": {"after-outage": "keep"},
             "flash": {"size": "100Mi"},
         }
     )
@@ -92,10 +93,10 @@ def test_logins_tls_zones_a_memory_file_and_flash(kubernetes, authority):
 
 @pytest.mark.parametrize("is_secured", [False, True], ids=["defaults", "logins and TLS"])
 def test_a_sidecar_serves_an_application_of_another_user(kubernetes, authority, is_secured):
-    values = {"replicas": 2, "sidecar": {"containers": ["web"]}}
+    values = {"replicas": 2, "sidecar": {"containers": ["web"]}, "balancedService": None}
     if is_secured:
         # The certificate names only the service, although the sidecar connects to each pod.
-        certificate, key = authority.sign("service", "DNS:kiln-client.shop.svc")
+        certificate, key = authority.sign("service", "DNS:kiln.shop.svc")
         trusted = {"ca.crt": authority.certificate.read_bytes()}
         served = {"tls.crt": certificate.read_bytes(), "tls.key": key.read_bytes()}
         own = {"password": b"secret", "client.pem": b"".join(file.read_bytes() for file in authority.sign("client"))}

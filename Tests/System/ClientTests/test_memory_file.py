@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 
 from blackbox import forwarded
+from blackbox.cluster import KEEP
 from blackbox.keeping import Keeper, found, store
 from blackbox.servers import Server, kiln_binary, kind_under_test
 from blackbox.waiting import wait_until
@@ -29,7 +30,7 @@ class FileKeeper(Keeper):
 
     def __init__(self, file: Path):
         self.file = file
-        super().__init__("-e", str(file))
+        super().__init__("-e", str(file), *KEEP)
 
 
 @pytest.fixture

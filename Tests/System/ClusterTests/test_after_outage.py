@@ -7,7 +7,7 @@ import zlib
 import pylibmc
 import pytest
 
-from blackbox.cluster import Cluster, run_kiln
+from blackbox.cluster import KEEP, Cluster, run_kiln
 from blackbox.faults import await_removal
 from blackbox.lasting import LastingCluster
 from blackbox.pausing import pause, resume
@@ -81,7 +81,7 @@ def check_outages(cluster, homes):
             assert hits(cluster.nodes[homes[key]], [key]) == [key]
     assert len(forgettings(neighbour)) == 4
     first = forgettings(neighbour)[0]
-    assert first.endswith(" no longer takes clients: discarded its items (after-outage auto)")
+    assert first.endswith(" no longer takes clients: discarded its items (see `kiln after-outage`)")
     assert first in neighbour.log()
 
 
@@ -134,7 +134,7 @@ def test_a_node_that_only_stood_still_keeps_its_items():
         wait_until(lambda: hits(cluster.nodes[0], KEYS) == KEYS, "all items are back")
 
 
-@pytest.mark.parametrize("flags", [(), ("--placement", "ketama", "--after-outage", "keep")], ids=["any node", "keep"])
+@pytest.mark.parametrize("flags", [(), ("--placement", "ketama", *KEEP)], ids=["no clients there", "keep"])
 def test_other_clusters_restart_warm(flags):
     with ListedCluster(*flags) as cluster:
         store(cluster.nodes[0], KEYS)
@@ -169,15 +169,20 @@ def test_forget_flushes_keys_of_unknown_address_and_is_chosen_on_a_live_cluster(
         wait_until(lambda: "`kiln after-outage keep`" in cluster.nodes[VICTIM].log(), "the ignored option is reported")
 
 
-def test_the_default_is_auto_and_keep_with_saved_items(tmp_path):
+def test_saved_items_make_keep_the_default_only_on_a_standalone_node(tmp_path):
     saving = ("--save-to", str(tmp_path / "items"))
-    for flags, expected in (((), "auto"), (saving, "keep"), ((*saving, "--after-outage", "auto"), "auto")):
-        with Cluster([1], *flags) as cluster:
-            assert setting(cluster.nodes[0]) == (expected, expected)
+    with Cluster([1], *saving) as cluster:
+        assert setting(cluster.nodes[0]) == ("auto", "auto")
+    flags = ("--save-to", str(tmp_path / "other"), "--memory-file", str(tmp_path / "memory"))
+    with Server("kiln", *flags) as node:
+        store(node, KEYS)
+        stop(node, signal.SIGKILL)
+    with Server("kiln", *flags) as node:
+        wait_until(lambda: hits(node, KEYS) == KEYS, "the items are loaded")
 
 
 @pytest.mark.parametrize("option", ["--memory-file", "--save-to"])
-def test_a_standalone_node_begins_empty_only_with_forget(option, tmp_path):
+def test_a_standalone_node_that_was_stopped_begins_empty_only_with_forget(option, tmp_path):
     flags = (option, str(tmp_path / "items"))
     with Server("kiln", *flags, "--after-outage", "forget") as node:
         store(node, KEYS)

@@ -5,7 +5,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from blackbox.cluster import Cluster, run_kiln
+from blackbox.cluster import KEEP, Cluster, run_kiln
 from blackbox.faults import add, await_balance
 from blackbox.routes import Cache, Route
 from blackbox.waiting import wait_until
@@ -18,7 +18,7 @@ REFUSAL = b"SERVER_ERROR "
 
 @pytest.fixture(scope="module")
 def trio() -> Iterator[Cluster]:
-    with Cluster([1, 1, 1], "--wildcard-delete", threads=2) as cluster:
+    with Cluster([1, 1, 1], "--wildcard-delete", *KEEP, threads=2) as cluster:
         yield cluster
         for node in cluster.nodes:
             assert node.is_running(), f"a node died: {node.log()[-2000:]}"

@@ -99,7 +99,7 @@ def test_clients_that_ask_any_node_or_only_one_move_nothing():
     with Cluster([1, 1, 1]) as cluster:
         epoch = cluster.nodes[0].verb("clients")["epoch"]
         answer = read_until(cluster, lambda _: 1, lambda answer: answer["state"] == "one-node")
-        assert answer["rules"] == [] and "kiln after-outage forget" in answer["warnings"][0]
+        assert answer["rules"] == answer["warnings"] == []
         draw = random.Random(1)
         answer = read_until(cluster, lambda _: draw.randrange(3), lambda answer: answer["state"] == "no-rule")
         assert (answer["rules"], answer["placement"], answer["epoch"]) == ([], "xxh3", epoch)

@@ -9,7 +9,7 @@ import time
 import pylibmc
 import pytest
 
-from blackbox.cluster import Cluster, Node
+from blackbox.cluster import KEEP, Cluster, Node
 from blackbox.lasting import LastingCluster
 from blackbox.servers import kiln_binary
 from blackbox.waiting import wait_until
@@ -55,7 +55,7 @@ def await_items(node: Node, items: dict[str, str]) -> None:
     ],
 )
 def test_all_items_are_there_when_all_nodes_were_away(option: str, folder: str | None, by: signal.Signals) -> None:
-    with LastingCluster(option, folder) as cluster:
+    with LastingCluster(option, folder, *KEEP) as cluster:
         left = fill(cluster)
         cluster.restart_all(by)
         for node in cluster.nodes:
@@ -68,7 +68,7 @@ def test_nodes_that_may_not_hand_off_save_their_items_when_all_stop(is_paused: b
         def launch(self, number: int, flags: list[str]) -> Node:
             return super().launch(number, flags if is_paused else [*flags, "--drain-timeout", "0"])
 
-    with Hasty("--save-to", None) as cluster:
+    with Hasty("--save-to", None, *KEEP) as cluster:
         left = fill(cluster)
         if is_paused:
             for node in cluster.nodes:
@@ -83,7 +83,7 @@ def test_saved_items_and_flushes_survive_a_change_of_threads() -> None:
         def launch(self, number: int, flags: list[str]) -> Node:
             return super().launch(number, [*flags, "-t", "3" if number in self.peers else "1"])
 
-    with Rethreaded("--save-to", None) as cluster:
+    with Rethreaded("--save-to", None, *KEEP) as cluster:
         left = {key: value for key, value in fill(cluster).items() if not key.startswith("item:1")}
         with cluster.nodes[0].connect() as connection:
             assert connection.ask(b"kiln flush item:1*\r\n", b"END\r\n").startswith(b"VALUE ")
@@ -93,7 +93,7 @@ def test_saved_items_and_flushes_survive_a_change_of_threads() -> None:
 
 
 def test_a_node_that_comes_back_late_keeps_its_items_and_those_of_the_others() -> None:
-    with LastingCluster("--memory-file", "/dev/shm") as cluster:
+    with LastingCluster("--memory-file", "/dev/shm", *KEEP) as cluster:
         left = fill(cluster)
         owners = cluster.owners(list(left))
         cluster.end_all(signal.SIGKILL)
@@ -122,7 +122,7 @@ def is_set(client: pylibmc.Client, key: str) -> bool:
 
 
 def test_nothing_old_comes_back_over_many_kills() -> None:
-    with LastingCluster("--memory-file", "/dev/shm") as cluster:
+    with LastingCluster("--memory-file", "/dev/shm", *KEEP) as cluster:
         names = ",".join(node.name for node in cluster.nodes)
         check = subprocess.Popen(
             [kiln_binary(), "bench", "verify", "--server", names, "--quiet", "-o", "json", "--time", str(KILLS * 3 + 4),

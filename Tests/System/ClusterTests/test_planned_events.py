@@ -11,7 +11,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from blackbox.cluster import Cluster, run_kiln
+from blackbox.cluster import KEEP, Cluster, run_kiln
 from blackbox.faults import add, await_balance
 from blackbox.keeping import found, store
 from blackbox.lasting import LastingCluster
@@ -100,7 +100,7 @@ def run_event(cluster, draw):
 def test_random_events_during_flushes_and_writes(seed, timing):
     draw, events = random.Random(seed), []
     # With `keep`, the manual promises all items through each of these events.
-    flags = ("--wildcard-delete", "--after-outage", "keep", "--drain-timeout", "60", "--log-format", "text")
+    flags = ("--wildcard-delete", *KEEP, "--drain-timeout", "60", "--log-format", "text")
     with Cluster([1] * draw.randint(2, 5), *flags) as cluster:
         store_pages(cluster.nodes[0])
         work = [read_page, flush_tags, flush_tags, Writer(b"a"), Writer(b"b")]
@@ -154,7 +154,7 @@ def test_a_drained_node_takes_over_when_the_last_two_owners_stop_together():
 
 
 def test_a_leader_that_is_stopped_just_after_the_clusters_restart_hands_its_keys_over():
-    with LastingCluster("--memory-file", None) as cluster:
+    with LastingCluster("--memory-file", None, *KEEP) as cluster:
         wait_until(lambda: sum(m["voter"] for m in cluster.nodes[0].verb("members")["members"]) == 3, "three vote")
         store_pages(cluster.nodes[0])
         cluster.restart_all(signal.SIGKILL)

@@ -1,11 +1,12 @@
 """The fixture `recommended` has the setup of `kiln init`."""
 
+from blackbox.cluster import KEEP
 from blackbox.waiting import wait_until
 from test_backups import SESSIONS, fill, missing
 
 
 def test_the_setup_has_tls_logins_guests_and_memory_files(recommended):
-    with recommended(1) as cluster:
+    with recommended(1, *KEEP) as cluster:
         near, owner = cluster.add_near_node(), cluster.nodes[0]
         settings = owner.statistics("settings")
         assert settings["ssl_enabled"] == "yes" and settings["auth_enabled_ascii"].endswith("/users")

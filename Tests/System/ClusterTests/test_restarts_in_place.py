@@ -12,7 +12,7 @@ import pytest
 
 from bench import end_of, start, wait_for_reads
 from blackbox.certificates import tls_options
-from blackbox.cluster import Cluster, run_kiln
+from blackbox.cluster import KEEP, Cluster, run_kiln
 from blackbox.lasting import LastingCluster
 from blackbox.near import NearNode
 from blackbox.pausing import pause, resume
@@ -249,7 +249,7 @@ def test_a_crash_after_a_restart_in_place_is_still_reported():
 @pytest.mark.parametrize("step", ["prepared", "clients-held", "lease-returned", "heir-has-items", "heir-admitted"])
 def test_a_node_that_is_killed_at_any_step_returns_without_an_old_value(step, tmp_path, monkeypatch):
     monkeypatch.setenv("KILN_FAULT_POINTS", str(tmp_path))
-    with LastingCluster("--memory-file", "/dev/shm") as cluster, cluster.nodes[0].connect() as connection:
+    with LastingCluster("--memory-file", "/dev/shm", *KEEP) as cluster, cluster.nodes[0].connect() as connection:
         await_voters(cluster, 3)
         node, keys = cluster.nodes[1], stored_on(cluster, 1)
         (tmp_path / f"restart-{step}").touch()

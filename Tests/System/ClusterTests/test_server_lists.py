@@ -14,7 +14,7 @@ import pytest
 from pymemcache.client.rendezvous import RendezvousHash
 
 from blackbox.certificates import tls_options
-from blackbox.cluster import Cluster, run_kiln
+from blackbox.cluster import KEEP, Cluster, run_kiln
 from blackbox.restarting import InstalledCluster, restart
 from blackbox.servers import kiln_binary
 from blackbox.waiting import wait_until
@@ -185,22 +185,22 @@ def test_keys_that_are_not_ascii_take_one_hop():
         assert cluster.nodes[0].verb("clients")["placement"].startswith("murmur3text-rendezvous")
 
 
-def test_unprotected_keys_are_reported_until_a_setting_is_chosen():
+def test_unprotected_keys_are_reported_while_the_cluster_keeps_them():
     def reports():
         with urllib.request.urlopen(f"http://{http}/metrics", timeout=10) as page:
             is_raised = b"\nkiln_keys_unprotected 1\n" in page.read()
         with urllib.request.urlopen(f"http://{http}/api/v1/cluster", timeout=10) as page:
             return is_raised, json.load(page)["cluster"]["unprotected_because"]
 
-    with Cluster([1, 1], "--http-listen", "127.0.0.1:0") as cluster:
+    with Cluster([1, 1, 1], "--http-listen", "127.0.0.1:0", *KEEP) as cluster:
         node = cluster.nodes[0]
         http = f"127.0.0.1:{node.http_port}"
         assert reports() == (False, None)
-        read_until(cluster, lambda _: 1, state="one-node")
+        read_until(cluster, unknown_hash, routing="by-key")
         (warning,) = node.verb("clients")["warnings"]
-        assert "cannot tell how clients connect" in warning and "`kiln after-outage forget`" in warning
+        assert "may read stale values" in warning and "`kiln after-outage`" in warning
         wait_until(lambda: reports() == (True, warning), "the metric and the dashboard agree")
-        run_kiln("after-outage", "keep", "--server", node.name)
+        run_kiln("after-outage", "auto", "--server", node.name)
         wait_until(lambda: reports() == (False, None), "the warning ends")
 
 

@@ -8,7 +8,7 @@ from contextlib import ExitStack
 
 import pytest
 
-from blackbox.cluster import Cluster, run_kiln
+from blackbox.cluster import KEEP, Cluster, run_kiln
 from blackbox.pausing import pause, resume
 from blackbox.servers import Server, kiln_binary
 from blackbox.waiting import wait_until
@@ -62,7 +62,7 @@ def test_a_healthy_cache_gets_no_warning(recommended, flags):
 
 def test_the_advice_cures_a_pause_a_dead_node_and_unprotected_keys(recommended, monkeypatch):
     monkeypatch.setenv("UNSAFE_FOR_TESTS_ONLY_KILN", "follow-quickly")
-    with recommended(4, threads=1) as cluster:
+    with recommended(4, *KEEP, threads=1) as cluster:
         node = cluster.nodes[0]
         node.verb("rebalance pause")
         await_problem(node, "resilience", "paused")

@@ -10,14 +10,14 @@ from pathlib import Path
 import pytest
 
 from blackbox.certificates import Authority, tls_options
-from blackbox.cluster import Cluster, Node, run_kiln
+from blackbox.cluster import KEEP, Cluster, Node, run_kiln
 from blackbox.recommended import RecommendedCluster
 from blackbox.servers import Server
 from blackbox.status import await_finding, findings
 from blackbox.threads import stopped
 from blackbox.waiting import wait_until
 from pages import metrics
-from test_server_lists import found, send
+from test_server_lists import found, read_until, send, unknown_hash
 
 Recommended = type[RecommendedCluster]
 
@@ -147,14 +147,16 @@ def test_php_sessions_that_are_written_twice_are_noticed() -> None:
         assert any(metrics(node)["kiln_duplicate_writes"] for node in cluster.nodes)
 
 
-def test_advice_about_stale_values_states_its_price() -> None:
-    with Cluster([1, 1, 1], "--follow", "off") as cluster:
+def test_advice_about_stale_values_states_its_price(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("UNSAFE_FOR_TESTS_ONLY_KILN", "follow-quickly")
+    with Cluster([1, 1, 1], *KEEP) as cluster:
         node = cluster.nodes[0]
-        await_finding(node, "warning freshness", "after-outage forget", "empty the whole cache")
+        read_until(cluster, unknown_hash, routing="by-key")
+        await_finding(node, "warning freshness", "after-outage auto", "costs its share of the items")
         screen = run_kiln("status", "--server", node.name).stdout
         assert max(map(len, screen.splitlines())) <= 100, screen
-        node.verb("after-outage keep")
-        await_finding(node, "ok freshness", "cannot tell yet")
+        node.verb("after-outage auto")
+        await_finding(node, "ok freshness", "after-outage forget", "empty the whole cache")
 
 
 @pytest.mark.parametrize(("days", "code", "words"), [(3, 1, "A certificate of"), (30, 0, "no password and TLS")])

@@ -1,6 +1,6 @@
 """A node that stops in order does not drop the deletes that its soft answers have promised."""
 
-from blackbox.cluster import Cluster
+from blackbox.cluster import KEEP, Cluster
 from blackbox.pausing import pause, resume
 from blackbox.waiting import wait_until
 from test_soft_answers import assert_gone, refuse_sets, stored_on
@@ -25,7 +25,7 @@ def test_a_stopping_node_gives_errors_and_delivers_what_it_owes():
 
 
 def test_undelivered_deletes_are_sent_after_the_next_start():
-    with Cluster([1, 0], "--voters", "1", "--drain-timeout", "0", threads=2) as cluster:
+    with Cluster([1, 0], "--voters", "1", "--drain-timeout", "0", *KEEP, threads=2) as cluster:
         (owner, home), keys = cluster.nodes, stored_on(cluster, 0)
         pause(owner.process)
         try:

@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from blackbox import flash
+from blackbox.cluster import KEEP
 from blackbox.keeping import Keeper
 from blackbox.restarting import InstalledServer, restart
 from blackbox.servers import Server, kiln_binary
@@ -71,7 +72,7 @@ def test_rewrites_cost_no_value_and_are_counted(tmp_path: Path) -> None:
 @pytest.mark.parametrize("crashes", [True, False], ids=["crash with a memory file", "stop with saved items"])
 def test_moved_values_outlive_their_process(tmp_path: Path, memory_file: Path, crashes: bool) -> None:
     keeping = ("--memory-file", str(memory_file)) if crashes else ("--save-to", str(tmp_path / "items"))
-    keeper = Keeper(*flash.options(tmp_path, FILE), *keeping)
+    keeper = Keeper(*flash.options(tmp_path, FILE), *keeping, *KEEP)
     try:
         write(keeper.server, KEYS)
         rewrite(keeper.server, 1)

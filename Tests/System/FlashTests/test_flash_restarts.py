@@ -7,6 +7,7 @@ import pytest
 
 from blackbox import flash
 from blackbox.archives import unpack
+from blackbox.cluster import KEEP
 from blackbox.keeping import Keeper
 from blackbox.restarting import InstalledServer, refusal, restart
 from blackbox.servers import Server
@@ -71,7 +72,7 @@ def test_values_do_not_come_back_after_a_time_without_flash(tmp_path: Path) -> N
 
 
 def test_a_crash_with_a_memory_file_keeps_values(tmp_path: Path, memory_file: Path) -> None:
-    keeper = Keeper(*flash.options(tmp_path), "--memory-file", str(memory_file))
+    keeper = Keeper(*flash.options(tmp_path), "--memory-file", str(memory_file), *KEEP)
     try:
         fill(keeper.server)
         count = flash.number(keeper.server, "curr_items")

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from blackbox.cluster import Cluster, run_kiln
+from blackbox.cluster import KEEP, Cluster, run_kiln
 from blackbox.servers import kiln_binary
 from blackbox.waiting import wait_until
 from blackbox.wire import Connection
@@ -26,7 +26,7 @@ def activated(held: socket.socket, path: Path, server: str) -> Iterator[subproce
 
 def test_clients_wait_through_a_crash_and_the_socket_outlives_restarts_and_a_stop(tmp_path: Path) -> None:
     path = tmp_path / "near.sock"
-    with Cluster([1]) as cluster, socket.socket(socket.AF_UNIX) as held:
+    with Cluster([1], *KEEP) as cluster, socket.socket(socket.AF_UNIX) as held:
         held.bind(str(path))
         held.listen(64)
         path.chmod(0o660)

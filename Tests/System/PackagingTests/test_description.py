@@ -396,7 +396,11 @@ def test_the_directory_of_an_earlier_release_opens_whole(tmp_path: Path, commit:
     files = [*folder.glob("*/kiln.conf"), folder / "app/near.conf"]
     kept = {name: text for name, text in contents(folder).items() if name.endswith(("key", "pem", "password", "users"))}
     before = [settings(file) for file in files]
-    apply(folder)
+    output = apply(folder)
+    if commit == "8a689a2":
+        # Its description does not ask for `keep`, so the founders get today's default.
+        assert "  kiln after-outage auto\n" in output and installed(output) == []
+        before = [[line for line in lines if line != "after-outage = keep"] for lines in before]
     assert len(files) == 4 and [settings(file) for file in files] == before
     assert kept.items() < contents(folder).items()
     assert installed(init(tmp_path, "--add cache4")) == ["cache4"]

@@ -8,8 +8,9 @@ from pathlib import Path
 
 import pytest
 
+from blackbox.cluster import KEEP
 from blackbox.keeping import found, store
-from blackbox.servers import Server
+from blackbox.servers import REPOSITORY, Server
 from blackbox.waiting import wait_until
 
 
@@ -34,6 +35,23 @@ def manager(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[socket.
         yield manager
 
 
+def test_the_packages_node_is_empty_after_a_crash(manager: socket.socket) -> None:
+    settings = ("--config", str(REPOSITORY / "packaging/kiln.conf"))
+    with Server("kiln", "-t", "1", "--http-listen", "off", *settings) as server:
+        _, (kept,), _, _ = socket.recv_fds(manager, 100, 4)
+        with server.connect() as connection:
+            store(connection, "key:", "value", range(1000))
+        server.process.send_signal(signal.SIGKILL)
+        server.process.wait()
+    try:
+        with Service(kept, *settings) as server, server.connect() as connection:
+            assert "the cache starts empty: the previous process did not stop in order" in server.log()
+            assert found(connection, "key:", range(1000)) == {}
+            assert "Items were hidden or discarded" in server.run("status").stdout
+    finally:
+        os.close(kept)
+
+
 def test_systemd_keeps_the_items(manager: socket.socket) -> None:
     with Server("kiln", "-t", "1", "--http-listen", "off", "-e", "systemd") as server:
         words, descriptors, _, _ = socket.recv_fds(manager, 100, 4)
@@ -47,7 +65,7 @@ def test_systemd_keeps_the_items(manager: socket.socket) -> None:
         server.process.wait()
     try:
         for number in (signal.SIGTERM, signal.SIGKILL):
-            with Service(kept, "-e", "systemd") as server, server.connect() as connection:
+            with Service(kept, "-e", "systemd", *KEEP) as server, server.connect() as connection:
                 wait_until(lambda c=connection: len(found(c, "key:", range(1000))) == 1000, "all are there again")
                 server.process.send_signal(number)
                 server.process.wait(20)

@@ -84,7 +84,7 @@ class World(RecommendedCluster):
         self.overflows = 0
         # `kiln init` refuses to back up all keys, and writes no near node's folder for clients with a server list.
         flags = ["--backup", "*" if backs_up else f"{LASTING_PREFIX}*"] * (backs_up or has_server_lists)
-        flags += ["--after-outage", "auto"] * has_server_lists
+        flags += ["--after-outage", "auto" if has_server_lists else "keep"]
         super().__init__(count - near, *flags, init=init, threads=threads, memory=memory)
         try:
             for number in self.near:

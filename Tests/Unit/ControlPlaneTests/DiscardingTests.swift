@@ -9,8 +9,10 @@ import Testing
 @Suite struct DiscardingTests {
     private let seeds = Start.join(["a:21211"])
 
-    private func formed(_ setting: AfterOutage = .auto) throws -> TestNodes {
-        var (cluster, ring) = (TestNodes(), RingSettings(.ketama))
+    private func formed(
+        _ setting: AfterOutage = .auto, _ kind: RingSettings.Kind = .ketama
+    ) throws -> TestNodes {
+        var (cluster, ring) = (TestNodes(), RingSettings(kind))
         ring.afterOutage = setting
         try cluster.start("a", .found(ring))
         for name in ["b", "c"] { try cluster.start(name, seeds) }
@@ -51,23 +53,79 @@ import Testing
         #expect(cluster["c"].installed?.lists(Member.id(ofName: "c"), bootID: 1) == true)
     }
 
-    @Test(arguments: ClientRouting.allCases)
-    func anAddressHidesOlderValuesOnlyFromClientsThatChooseByKey(routing: ClientRouting) throws {
+    @Test(arguments: ClientRouting.allCases, [true, false])
+    func anAddressHidesOlderValuesFromClientsThatDropWrites(
+        routing: ClientRouting, hasClients: Bool
+    ) throws {
         var (cluster, ring) = (TestNodes(), RingSettings(followMode: .observe))
         ring.afterOutage = .auto
         try cluster.start("a", .found(ring))
         for name in ["b", "c"] { try cluster.start(name, seeds) }
         cluster.run(milliseconds: 2_000)
         cluster.step(.request(.clientRouting(routing), ticket: 1), on: "a")
+        cluster.step(.clientWrote, on: hasClients ? "c" : "b")
         cluster.run(milliseconds: 500)
         try cluster.start("c", seeds, bootID: 2, heirOf: 1)
         for _ in 0..<5_000 where cluster["c"].lease.isReopening { cluster.run(milliseconds: 1) }
         let bound = cluster["c"].installed?.addressBounds.epoch(of: Member.id(ofName: "c"))
-        #expect(!cluster["c"].lease.isReopening && (bound != 0) == (routing == .byKey))
+        let hides = routing == .byKey || hasClients && routing != .anyNode
+        #expect(!cluster["c"].lease.isReopening && (bound != 0) == hides)
         cluster.run(milliseconds: 4_000)
         cluster.step(.request(.followMode(.off), ticket: 2), on: "a")
         cluster.run(milliseconds: 500)
         #expect(cluster["b"].instance.state.addresses.routing == .unknown)
+    }
+
+    /// Returns the number of times that a node has seen all items discarded.
+    private func totalLosses(_ node: TestNode) -> Int {
+        node.events.count { event in
+            guard case .tableChanged(_, .discardAll(_, let returned)) = event else { return false }
+            return !returned.isEmpty
+        }
+    }
+
+    @Test(arguments: [RingSettings.Kind.xxh3, .ketama], [1, 2])
+    func aStopOfTheMajorityDiscardsAllItemsOnce(kind: RingSettings.Kind, together: Int) throws {
+        var cluster = try formed(.auto, kind)
+        let epoch = try #require(cluster["a"].instance.topology?.epoch)
+        for name in ["b", "c"] { cluster.nodes[name] = nil }
+        cluster.run(milliseconds: 3_000)
+        for name in ["b", "c"] {
+            try cluster.start(name, seeds, bootID: 2, heirOf: 1)
+            if together == 1 || name == "c" { cluster.run(milliseconds: 6_000) }
+        }
+        let records = try #require(cluster["a"].instance.topology?.records)
+        #expect(records.allSatisfy { $0.minVersion.epoch > epoch })
+        #expect(totalLosses(cluster["a"]) == 1 && cluster.members("a") == ["a", "b", "c"])
+    }
+
+    @Test func restartsOfOneVoterAtATimeDiscardNothing() throws {
+        var cluster = try formed(.auto, .xxh3)
+        for name in ["b", "a", "c"] {
+            try cluster.start(name, .join(["a:21211", "b:21211"]), bootID: 2, heirOf: 1)
+            cluster.run(milliseconds: 6_000)
+            #expect(cluster.members(name) == ["a", "b", "c"] && totalLosses(cluster["b"]) == 0)
+        }
+    }
+
+    @Test func aGuestGetsAtMostOneEpochASecond() throws {
+        var (cluster, ring) = (TestNodes(), RingSettings())
+        (cluster.settings.protocolVersion, ring.afterOutage) = (AddressBounds.guestVersion, .auto)
+        try cluster.start("a", .found(ring))
+        cluster.run(milliseconds: 2_000)
+        let first = try #require(cluster["a"].instance.topology?.epoch)
+        for _ in 0..<15 {
+            let epoch = try #require(cluster["a"].instance.topology?.epoch)
+            cluster.step(.guestAwaits(bound: epoch + 1), on: "a")
+            cluster.run(milliseconds: 100)
+        }
+        #expect(cluster["a"].instance.topology?.addressBounds.guestLimit == first + 2)
+    }
+
+    @Test func theOldestNodesWithClientsAreDropped() {
+        var book = AddressBook()
+        for number in 0...AddressBounds.limit { book.recordClients(at: NodeID(UInt64(number))) }
+        #expect(book.withClients.count == AddressBounds.limit && book.withClients[0] == NodeID(1))
     }
 
     @Test func aNodeThatLeftForGoodIsRememberedUntilItJoinsAgain() throws {

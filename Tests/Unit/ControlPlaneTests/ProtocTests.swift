@@ -28,6 +28,7 @@ import Testing
         for command in [
             .pin(Pin(key: [1], copies: 2)), .clientRouting(.byKey), .retire(NodeID(7)),
             .discardItems(ClientAddress(member("b"), isOpen: true), .auto),
+            .directClients(at: NodeID(7)),
             .steer(.drain(.init(Member.id(ofName: "a"), bootID: 1))),
             .steer(.weigh(.init(Member.id(ofName: "a"), 3))),
             .admit(member("d")), .remove(Member.id(ofName: "d"), bootID: 1, .died),
@@ -81,6 +82,8 @@ import Testing
         let aboutAddresses: [Command] = [
             .clientRouting(.mixed), .retire(NodeID(7)),
             .discardItems(ClientAddress(member("b"), isOpen: true), .auto, hidingAt: NodeID(7)),
+            .discardAll(keysOf: member("b"), returned: [member("c")]), .raiseGuestLimit,
+            .discardAll(keysOf: member("b"), returned: []), .directClients(at: NodeID(7)),
         ]
         let aboutBackups: [Command] = [
             .backUp(adding: [[1]], removing: [[2]]),

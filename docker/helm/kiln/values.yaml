@@ -17,8 +17,12 @@ resources:
   limits: {memory: 320Mi}
 
 # Options of `kiln serve` by their long names, such as {max-item-size: 4m, conn-limit: 4096}.
-# For clients that list the pods, set after-outage: auto, or keep if their values never change (Loki, Mimir).
+# If the values under a key never change (Loki, Mimir), set after-outage: keep.
 settings: {}
+
+# true adds the service NAME-client, one address that leads to any ready pod. A client that bans this address after a
+# pod has closed its connection drops its deletes, and leaves stale values. By default, a release keeps what it has.
+balancedService: null
 
 # Prefixes of the keys that survive the loss of a pod, such as ["session:*"]. They apply when the cluster is created;
 # `kiln backup` changes them later.
@@ -65,7 +69,7 @@ persistence:
   # By default, enough for the items at the first installation, and at least 1Gi.
   size: ""
   storageClass: ""
-  # The saved items are not encrypted. With them, after-outage is keep unless the settings say otherwise.
+  # The saved items are not encrypted.
   saveItems: true
 # Keep items in a memory volume, where they survive a crash of the container.
 memoryFile: false
@@ -121,7 +125,7 @@ sidecar:
     requests: {cpu: 250m}
     limits: {memory: 256Mi}
   # Options of `kiln near`. With TLS, the cluster's certificate must include the name in servers, which is
-  # NAME-client.NAMESPACE.svc by default.
+  # NAME.NAMESPACE.svc by default, or NAME-client.NAMESPACE.svc with the balanced service.
   settings: {}
 
 # A near node on every machine. Pods reach it by mounting hostPath, and log in there with the accounts in auth.

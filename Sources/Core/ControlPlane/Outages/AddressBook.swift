@@ -31,6 +31,8 @@ public struct AddressBook: Equatable, Sendable {
     public private(set) var retired: [NodeID] = []
     /// The removed members that had failed, rather than stopped in order.
     public private(set) var failed: [NodeID] = []
+    /// The nodes at which a client has written that is neither a guest nor one of Kiln's tools.
+    public private(set) var withClients: [NodeID] = []
 
     /// Creates an empty book.
     public init() {}
@@ -40,6 +42,13 @@ public struct AddressBook: Equatable, Sendable {
         entries.filter { entry in
             !retired.contains(entry.member.id) && !topology.members.contains(where: entry.isServed)
         }.map(\.member)
+    }
+
+    /// Returns true if a node's clients drop their writes while it is down.
+    ///
+    /// Guests owe deletes instead, and a balancer sends its clients to another node.
+    public func dropsWrites(at node: NodeID) -> Bool {
+        routing == .byKey || routing != .anyNode && withClients.contains(node)
     }
 
     /// Returns true if the book has the address of a node.
@@ -84,6 +93,8 @@ public struct AddressBook: Equatable, Sendable {
             record(ClientAddress(member, isOpen: true))
             if departure.mayReturn { recordFailure(of: id) }
         case .discardItems(let address, _, _): record(address)
+        case .discardAll(_, let returned):
+            for process in returned { record(ClientAddress(process, isOpen: true)) }
         // Nothing is sampled from now on, so the verdict could never be corrected.
         case .followMode(.off): routing = .unknown
         case .afterOutage(let setting) where setting != before.ring.afterOutage:
@@ -101,6 +112,11 @@ public struct AddressBook: Equatable, Sendable {
     /// Records that a member was removed because it had failed.
     mutating func recordFailure(of node: NodeID) {
         failed = failed.filter { $0 != node }.suffix(Self.limit - 1) + [node]
+    }
+
+    /// Records that a node has clients of its own.
+    mutating func recordClients(at node: NodeID) {
+        withClients = withClients.filter { $0 != node }.suffix(AddressBounds.limit - 1) + [node]
     }
 
     /// Adds an address, replacing the entry of the same name.
@@ -135,7 +151,7 @@ extension ClientAddress: ProtobufMessage {
     }
 }
 
-/// The wire form of ``Command/discardItems(_:_:hidingAt:)``; the schema is Forgetting in
+/// The wire form of the commands that discard items; the schema is Forgetting in
 /// proto/control.proto.
 struct WrittenDiscarding: ProtobufMessage {
     static var blank: Self { Self(address: .blank, setting: .keep) }
@@ -143,13 +159,21 @@ struct WrittenDiscarding: ProtobufMessage {
     var address: ClientAddress
     var setting: AfterOutage
     var hidingAt: NodeID?
+    var isAfterMajority = false
+    var returned: [Member] = []
 
     mutating func visit(_ fields: inout ProtobufFields) throws(ProtobufError) {
         try fields.part(1, &address)
         try fields.code(2, &setting)
         try fields.id(3, &hidingAt)
+        try fields.bool(4, &isAfterMajority)
+        try fields.parts(5, &returned, limit: AddressBook.limit)
         try fields.require(1)
     }
 
-    var command: Command { .discardItems(address, setting, hidingAt: hidingAt) }
+    var command: Command {
+        isAfterMajority
+            ? .discardAll(keysOf: address.member, returned: returned)
+            : .discardItems(address, setting, hidingAt: hidingAt)
+    }
 }

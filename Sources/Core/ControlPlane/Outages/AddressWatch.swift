@@ -4,7 +4,7 @@
 //    the clients that fail over to other nodes.
 // 2. It reopens when a new process appears there. Discarding then makes it come back empty. This
 //    precedes the admission, which can take much longer. Discarding needs the clients' hash, so
-//    the address also hides all older values if clients choose nodes by key.
+//    the address also hides all older values if it has clients that drop writes.
 // 3. The same process coming back reopens nothing: a memcached that was cut off keeps its items.
 
 import Placement
@@ -39,10 +39,11 @@ struct AddressWatch {
         for previous in book.predecessors(of: member, in: topology) {
             (member.id, member.name) = (previous.id, previous.name)
             let keys = AddressKeys(of: member, in: topology)
-            let hides = book.routing == .byKey && keys.mayBeListed
+            let hides = book.dropsWrites(at: previous.id) && keys.mayBeListed
             guard hides || keys.areDiscarded else { continue }
             return .discardItems(
-                ClientAddress(member, isOpen: true), topology.ring.afterOutage,
+                ClientAddress(member, isOpen: true),
+                keys.areDiscarded ? topology.ring.afterOutage : .keep,
                 hidingAt: hides ? process.id : nil)
         }
         return nil
@@ -63,23 +64,5 @@ struct AddressWatch {
         member.weight = process.map { min(Int($0.weight), Member.weightLimit) } ?? member.weight
         guard AddressKeys(of: member, in: topology).areDiscarded else { return nil }
         return .discardItems(ClientAddress(member, isOpen: false), topology.ring.afterOutage)
-    }
-}
-
-/// The progress of a new process towards answering its clients.
-struct Reopening: Sendable {
-    /// The leader's commit index at some time after the process started; nil until it has answered.
-    var commitIndex: UInt64?
-    /// The first epoch in which nothing was left to discard; nil until then.
-    var epoch: UInt64?
-
-    /// Returns ``epoch``, or the node's current epoch if it is the first one.
-    ///
-    /// The table on disk may be too old to show the setting, so the process first has to catch up.
-    func clearedEpoch(of node: ControlPlaneInstance) -> UInt64? {
-        guard epoch == nil, let topology = node.topology else { return epoch }
-        if topology.lists(node.id, bootID: node.identity.bootID) { return topology.epoch }
-        guard let commitIndex, node.appliedIndex >= commitIndex else { return nil }
-        return AddressWatch(node)?.reopened(by: node.swim.myself) == nil ? topology.epoch : nil
     }
 }

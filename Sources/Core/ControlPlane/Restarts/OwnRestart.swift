@@ -76,9 +76,12 @@ public struct OwnRestart: Sendable {
         (stage, deadline, endedLoops, haveLoopsEnded) = (next, end, 0, false)
     }
 
+    /// Returns true while this process is on time to take its predecessor's place.
+    func isArriving(at now: Instant) -> Bool { stage == .arriving && now < deadline }
+
     /// Returns true while this process is on time and has kept its predecessor's clients.
     func isArrivingInPlace(at now: Instant) -> Bool {
-        stage == .arriving && now < deadline && predecessor.report == .succeedingInPlace
+        isArriving(at: now) && predecessor.report == .succeedingInPlace
     }
 
     // MARK: Lease requests

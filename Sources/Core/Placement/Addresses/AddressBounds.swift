@@ -9,6 +9,13 @@ public struct AddressBounds: Hashable, Sendable {
     /// The maximum number of bounds; those of former members are dropped, oldest first.
     public static let limit = HashRing.memberLimit + 256
 
+    /// The first version of the peer protocol in which a guest's greeting has a bound.
+    public static let guestVersion: UInt16 = 24
+    /// The name under which the newest epoch that was started for a crashed guest is listed.
+    ///
+    /// Each guest keeps its own bound. The entry makes hand-offs preserve the age of older values.
+    fileprivate static let guests = NodeID(1)
+
     struct Entry: Hashable, Sendable {
         var member: NodeID
         var epoch: UInt64
@@ -23,6 +30,12 @@ public struct AddressBounds: Hashable, Sendable {
     /// The latest bound, or 0 if there is none.
     public var newest: UInt64 { entries.last?.epoch ?? 0 }
 
+    /// The latest bound of a member's address, or 0 if there is none.
+    public var newestOfMembers: UInt64 { entries.last { $0.member != Self.guests }?.epoch ?? 0 }
+
+    /// The highest bound that a guest can have.
+    public var guestLimit: UInt64 { epoch(of: Self.guests) }
+
     /// Returns the bound of a node's address, or 0 if it hides nothing.
     public func epoch(of node: NodeID) -> UInt64 {
         entries.last { $0.member == node }?.epoch ?? 0
@@ -30,6 +43,17 @@ public struct AddressBounds: Hashable, Sendable {
 }
 
 extension Topology {
+    /// True if a guest that has crashed hides older values, which all owners must support.
+    public var hidesAtGuests: Bool {
+        ring.afterOutage != .keep
+            && members.allSatisfy { $0.protocolVersion >= AddressBounds.guestVersion }
+    }
+
+    /// Returns the topology of the next epoch, before which a guest can hide all values.
+    public func raisingGuestLimit() throws(PlacementError) -> Topology {
+        try inNextEpoch().hidingOlderValues(at: AddressBounds.guests)
+    }
+
     /// Returns this topology with a node's address hiding all values from before its epoch.
     public func hidingOlderValues(at node: NodeID) -> Topology {
         var (next, entries) = (self, addressBounds.entries.filter { $0.member != node })

@@ -20,12 +20,17 @@ public struct AddressKeys {
     /// A node that no table would accept has served no client.
     public var mayBeListed: Bool { !member.isNear && (try? member.check()) != nil }
 
+    /// True if it is known which keys clients ask for at the address.
+    public var areKnown: Bool {
+        topology.placement.clientsComputeOwners
+            ? member.weight > 0 : !topology.homeArcs(of: member.id).isEmpty
+    }
+
     /// True if an outage of the address costs any items under the cluster's setting.
     public var areDiscarded: Bool {
         let setting = topology.ring.afterOutage
         guard setting != .keep, mayBeListed else { return false }
-        guard !topology.placement.clientsComputeOwners else { return member.weight > 0 }
-        return setting == .forget || !topology.homeArcs(of: member.id).isEmpty
+        return setting == .forget && !topology.placement.clientsComputeOwners || areKnown
     }
 
     /// True if an outage of the address costs the items of every arc that the node owns.
@@ -96,8 +101,7 @@ public struct AddressKeys {
     /// The arcs for which it is known at which address clients ask.
     var followedArcs: [Arc] {
         if topology.placement.clientsComputeOwners { return [.positions(after: 0, through: 0)] }
-        let homes = topology.crossing.flatMap { $0.hasBegun ? $0.homes : nil } ?? topology.homes
-        return homes.members.flatMap(topology.homeArcs)
+        return topology.followedMembers.flatMap(topology.homeArcs)
     }
 
     /// Returns the arcs that clients are known to ask for at this address.
@@ -118,6 +122,23 @@ public struct AddressKeys {
         let points = try HashRing(list, topology.ring).points
         return zip(points.suffix(1) + points, points).compactMap { before, point in
             point.member == 0 ? .positions(after: before.position, through: point.position) : nil
+        }
+    }
+}
+
+extension Topology {
+    /// The nodes that the followed clients ask, which need not be members any more.
+    fileprivate var followedMembers: [NodeID] {
+        (crossing.flatMap { $0.hasBegun ? $0.homes : nil } ?? homes).members
+    }
+
+    /// The nodes whose keys are known; a former member has a stand-in with its ID.
+    public var nodesWithKnownKeys: [Member] {
+        guard !placement.clientsComputeOwners else { return members.filter { $0.weight > 0 } }
+        return followedMembers.map { id in
+            if let index = memberIndex(of: id) { return members[index] }
+            return Member(
+                name: id.description, id: id, client: members[0].client, peer: members[0].peer)
         }
     }
 }

@@ -1,17 +1,16 @@
 // The setting `--after-outage`.
 
-/// The items that a cluster discards when a node's client address closes or reopens.
+/// The items that are hidden or discarded after a client address was down.
 ///
-/// A client that hashes over a server list drops its writes while an address is down. memcached
-/// comes back empty, so that does no harm. Kiln still has the values that the client meant to
-/// replace, unless it discards them.
+/// A client library drops its writes while an address is down. memcached comes back empty, so that
+/// does no harm. Kiln still has the values that the client meant to replace.
 public enum AfterOutage: UInt8, CaseIterable, Sendable {
     /// Nothing is discarded.
     case keep
-    /// The keys that clients are known to ask for at that address are discarded. If clients use
-    /// a server list, the address also hides all older values (``AddressBounds``).
+    /// The address hides all older values from its own clients (``AddressBounds``), and the keys
+    /// that they are known to ask for there are discarded. After the majority has stopped, all are.
     case auto
-    /// All keys are discarded, except those that clients are known to ask for at another address.
+    /// Like `auto`, but the keys whose address is unknown are discarded too.
     case forget
 
     /// The setting as operators write it.

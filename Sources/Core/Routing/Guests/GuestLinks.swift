@@ -43,12 +43,22 @@ struct GuestLinks {
     }
 
     var links: [ConnectionNumber: Link] = [:]
+    /// The bounds of the guests that hide older values.
+    fileprivate(set) var bounds: [NodeID: UInt64] = [:]
     /// This node's hot and pinned keys.
     var hotKeys: [[UInt8]] = []
     /// The installed table, once a guest has asked for it.
     var encodedTable: [UInt8]?
 
     var leaseLinks: [ConnectionNumber] { links.filter(\.value.pass.isLeaseLink).keys.sorted() }
+
+    /// Forgets a link that has closed.
+    mutating func remove(_ connection: ConnectionNumber) {
+        guard let link = links.removeValue(forKey: connection), link.pass.bound > 0 else { return }
+        bounds[link.guest] =
+            links.values.filter { $0.guest == link.guest && $0.pass.bound > 0 }
+            .map(\.pass.bound).max()
+    }
 
     /// Tells the guests that this node has a new table.
     mutating func announceTable(epoch: UInt64, _ responder: inout Responder) {
@@ -87,6 +97,10 @@ extension ClusterRouter {
     /// Makes an incoming link a guest's, after its welcome has been sent.
     public mutating func admit(_ guest: NodeID, _ pass: GuestPass, over link: ConnectionNumber) {
         guests.links[link] = GuestLinks.Link(guest: guest, pass: pass)
+        if pass.bound > 0 { guests.bounds[guest] = max(pass.bound, guests.bounds[guest] ?? 0) }
+        if pass.bound > forwarder.table?.topology.addressBounds.guestLimit ?? 0 {
+            host.notify(.guest(.awaits(bound: pass.bound)))
+        }
         if pass.isLeaseLink {
             guests.announceHotKeys(over: link, of: forwarder.id, epoch: epoch, &responder)
         }

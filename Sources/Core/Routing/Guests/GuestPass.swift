@@ -22,6 +22,8 @@ public struct GuestPass: Equatable, Sendable {
     public var mayRead = true
     /// True if the account may keep copies of what it reads.
     public var mayCopy = true
+    /// The epoch before which the guest hides values (``GuestBound``), or 0.
+    public var bound: UInt64 = 0
 
     /// Creates the pass of an unrestricted account.
     public init(isLeaseLink: Bool) { self.isLeaseLink = isLeaseLink }

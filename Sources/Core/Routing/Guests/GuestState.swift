@@ -17,6 +17,8 @@ public enum GuestEvent: Sendable {
     case heat(CoherenceMessage.Heat)
     /// On an owner: a guest's load has changed.
     case load(CoherenceMessage.Load, of: NodeID)
+    /// On an owner: a guest's bound needs a new epoch.
+    case awaits(bound: UInt64)
 }
 
 /// A guest's requests for routing tables.

@@ -55,6 +55,14 @@ extension GroupBounds: ProtobufMessage {
 }
 
 extension ClusterRouter {
+    /// Returns the epoch before which the address of a member or a guest hides values.
+    @inline(never)
+    func addressBound(ofSender sender: NodeID) -> UInt64 {
+        guard let bounds = gate?.pointee.table.topology.addressBounds else { return 0 }
+        guard let own = guests.bounds[sender] else { return bounds.epoch(of: sender) }
+        return min(own, bounds.guestLimit)
+    }
+
     /// Empties the loop's copy of the ``GroupBounds``, because the address's bound has changed.
     mutating func resetGroupBounds() {
         outages.groupBounds?.deallocate()
@@ -73,7 +81,7 @@ extension ClusterRouter {
     @inline(never)
     private func fixBound(of slot: Int) -> UInt64 {
         let own = ownBound
-        var newest = gate?.pointee.table.topology.addressBounds.newest ?? 0
+        var newest = gate?.pointee.table.topology.addressBounds.newestOfMembers ?? 0
         // A shard that still issues versions of an earlier epoch would hide the group's own writes.
         if newest > own { host.forEach { newest = min(newest, $0.epoch) } }
         return host.useOutageLedger { $0.groups.noteRequest(slot, own: own, newest: newest) }

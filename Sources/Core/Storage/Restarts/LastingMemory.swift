@@ -126,6 +126,8 @@ public struct LastingHeader {
         case checksum
         // This word is written at startup too, and is 0 in layout 1.
         case slotBytes
+        // This word is 0 in memory that only releases up to 0.5.0 have used.
+        case isServing
         // The following words change while the process runs.
         case limitBytes = 16
         case sinceBoot, date, slotEnd, cluster, bootID, flushDue, isMarked
@@ -186,6 +188,12 @@ public struct LastingHeader {
     public var isMarked: Bool {
         get { self[.isMarked] != 0 }
         nonmutating set { self[.isMarked] = newValue ? 1 : 0 }
+    }
+
+    /// True from the time at which a process takes clients until it stops in order.
+    public var isServing: Bool {
+        get { self[.isServing] != 0 }
+        nonmutating set { self[.isServing] = newValue ? 1 : 0 }
     }
 
     /// The cluster ID and the boot ID of the process that stored the items; 0 for a standalone

@@ -35,7 +35,7 @@ struct SettingValues {
         let node = shared.configuration
         fill("threads", "\(node.threads)")
         fill("local-admins", node.trustsLocalUsers ? "all" : "own-user")
-        fill("after-outage", node.saveFile == nil ? "auto" : "keep")
+        fill("after-outage", (node.standaloneAfterOutage ?? .auto).name)
         fill("peer-tls-key", value(of: "peer-tls-cert"))
         let mebibytes = "\(shared.shards.pool.limitBytes >> 20)"
         if value(of: "memory-limit")?.filter(\.isNumber) != mebibytes {

@@ -76,6 +76,8 @@ struct ConnectionState: ~Copyable {
     private(set) var hasWaitedForBuffer = false
     /// True once the client has sent a command that may change an item.
     private(set) var hasWritten = false
+    /// True for one of Kiln's own commands, which drops no write silently (`kiln tool`).
+    var isTool = false
     /// True once the client has sent anything other than a TLS handshake.
     private(set) var hasSpoken = false
     /// The time of the last received bytes.

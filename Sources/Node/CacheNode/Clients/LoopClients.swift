@@ -109,8 +109,15 @@ struct LoopClients: ~Copyable {
     /// Records that a client has sent a command that may change an item.
     @inline(__always)
     func noteWrite(of connection: ConnectionPointer) {
-        if connection.state.hasWritten { return }
+        if !connection.state.hasWritten { noteFirstWrite(of: connection) }
+    }
+
+    @inline(never)
+    private func noteFirstWrite(of connection: ConnectionPointer) {
         connection.state.noteWrite()
+        if !connection.state.isPeer && !connection.state.isTool {
+            shared.cluster?.noteDirectWriter()
+        }
         if connection.pointee.isEncryptedWriter { counters.add(.encryptedWriters, 1) }
     }
 

@@ -32,6 +32,9 @@ extension DataLoop {
             clients.greet(
                 Array(command.words(in: line).dropFirst()), connection,
                 isLast: windows[window].parsed == windows[window].count, &router)
+        case .kiln where command.words(in: line) == ["tool"]:
+            connection.state.isTool = true
+            clients.reply.bytes.append("OK\r\n")
         default: return answerNodeCommand(command, connection, command.words(in: line))
         }
         return true

@@ -50,7 +50,7 @@ extension LoopClients {
         var pass = GuestPass(isLeaseLink: greeting.purpose == .leases)
         let rights = Rights(rawValue: welcome.rights)
         (pass.mayRead, pass.mayCopy) = (rights.contains(.read), rights.contains(.near))
-        pass.prefix = welcome.prefix
+        (pass.prefix, pass.bound) = (welcome.prefix, greeting.bound)
         memory.addUnreadBytes(router.disconnect(&connection.pointee.routing))
         // A link's buffer does not count towards the clients' limit.
         noteInput(connection)

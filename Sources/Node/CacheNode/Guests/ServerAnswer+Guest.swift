@@ -79,6 +79,11 @@ extension GuestAccess {
                 "This near node keeps no copies.",
                 "Its account lacks the right near. Add that, or set --hot-keys off here.")
         }
-        return .ok("This near node is serving.", "Ask a cache node for the status of the cluster.")
+        let hidden =
+            bound.load(ordering: .acquiring) == 0
+            ? "" : "It hides the items from before its last crash, unless they have a backup. "
+        return .ok(
+            "This near node is serving.", hidden + "Ask a cache node for the status of the cluster."
+        )
     }
 }

@@ -156,6 +156,7 @@ final class LoopHost: RouterHost {
         case .owed(let delete): outages?.files?.append(delete, loop: loop, shared.logger)
         case .stillOwed(let deletes):
             outages?.files?.replace(with: deletes, loop: loop, shared.logger)
+        case .guest(.awaits(let bound)): clustered.cluster.post(.guestAwaits(bound: bound))
         case .copiesRecalled: clustered.cluster.post(.copiesRecalled)
         case .flushedCopies: clustered.cluster.hasFlushedCopies.store(true, ordering: .releasing)
         }

@@ -52,7 +52,7 @@ struct ClusterRestart {
 
     /// Returns true in the heir if the cluster discards its items or its address hides them,
     /// because its clients noticed the restart and may have dropped writes.
-    static func areItemsDiscarded(_ shared: NodeShared) -> Bool {
+    static func areItemsDiscarded(_ shared: NodeShared, isCrash: Bool) -> Bool {
         guard let cluster = shared.cluster, cluster.restart.mayDiscard,
             let topology = shared.topology
         else { return false }
@@ -62,7 +62,10 @@ struct ClusterRestart {
         let keys = AddressKeys(of: own, in: topology)
         // A late heir reports before it is admitted, when its address may have no bound yet.
         let willHide = listed == nil && keys.mayBeListed && cluster.restart.wouldHide
-        return keys.areDiscarded || willHide
+        // The only node of a cluster is its majority.
+        let wasMajority =
+            isCrash && topology.members.count == 1 && topology.ring.afterOutage != .keep
+        return keys.areDiscarded || willHide || wasMajority
             || cluster.restart.isNew(epoch: topology.addressBounds.epoch(of: own.id))
     }
 }
@@ -71,7 +74,7 @@ extension NodeShared {
     /// True if a restart in place would cost the items now, by closing a TLS client that writes.
     var wouldRestartDiscardItems: Bool {
         guard counters.contains(where: { $0[.encryptedWriters] > 0 }) else { return false }
-        guard let cluster else { return configuration.beginsEmpty }
+        guard let cluster else { return configuration.afterOutage == .forget }
         guard let topology else { return false }
         let keys = AddressKeys(of: cluster.member, in: topology)
         return keys.areDiscarded || keys.mayBeListed && cluster.restart.wouldHide

@@ -139,7 +139,8 @@ struct Inheritance {
         status.connections = reports.kept
         status.closedConnections = record.closedConnections + reports.closed
         let isWarm = shared.shards.file?.isWarm == true
-        status.items = isWarm && !ClusterRestart.areItemsDiscarded(shared) ? record.items : .lost
+        let areDiscarded = ClusterRestart.areItemsDiscarded(shared, isCrash: isCrash)
+        status.items = isWarm && !areDiscarded ? record.items : .lost
         status.isFlashLost = shared.shards.hasLostFlash
         (status.isLate, status.executable) = (isCrash, NodeProgram.mappedPath)
         if isCrash { shared.logger.warning("the restart took so long that it counts as a crash") }

@@ -39,7 +39,7 @@ extension Rights {
         switch (verb, words.first) {
         case (.kiln, "flush"): self = .flush
         case (.kiln, "discard-absent"): self = [.stats, .delete]
-        case (.kiln, "guest"): self = []
+        case (.kiln, "guest"), (.kiln, "tool"): self = []
         case (.kiln, "region"): self = .read
         case (.kiln, "usage"), (.stats, nil), (.stats, "cachedump"), (.lruCrawler, "metadump"),
             (.lruCrawler, "mgdump"):

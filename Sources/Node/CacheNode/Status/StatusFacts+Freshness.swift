@@ -16,7 +16,22 @@ extension StatusFacts {
                         + " warning ends ten minutes after the last such write."))
         }
         if let risk = cluster?.problems.staleRisk { checks.append(Self.check(of: risk)) }
-        return checks.isEmpty ? [.ok("No client is known to risk stale values.")] : checks
+        if checks.isEmpty { checks = [.ok("No client is known to risk stale values.")] }
+        return checks + (lossCheck.map { [$0] } ?? [])
+    }
+
+    /// The time for which hidden or discarded items are reported.
+    private static let lossSeconds = 86_400
+
+    /// Says when and why `after-outage` has last cost items.
+    private var lossCheck: StatusCheck? {
+        guard let lastLoss, case let age = max(0, unixSeconds - Int(lastLoss.unixSeconds)),
+            age < Self.lossSeconds
+        else { return nil }
+        let time = age < 120 ? "\(age) s" : age < 7_200 ? "\(age / 60) min" : "\(age / 3_600) h"
+        return .ok(
+            "Items were hidden or discarded \(time) ago, because clients may have dropped writes.",
+            "Cause: \(lastLoss.text).")
     }
 
     private static func check(of risk: StaleRisk) -> StatusCheck {
@@ -29,21 +44,6 @@ extension StatusFacts {
                 finding,
                 "\(dropped) With this command, each stop or crash of a node costs its share of the"
                     + " items instead, as with memcached:", run: "after-outage auto")
-        case .unknownClients(let reason):
-            .warning(
-                finding,
-                "Kiln cannot tell how clients connect\(reason). If they use a balancer or near"
-                    + " nodes, run `kiln after-outage keep`, which costs no items. If they drop"
-                    + " writes while their node is down, `kiln after-outage forget` protects them."
-                    + " \(price)", run: "clients")
-        case .learning:
-            .ok(
-                "Kiln cannot tell yet whether clients risk stale values.",
-                "It needs about 20 seconds of traffic to learn how they connect.")
-        case .undecided:
-            .ok(
-                "Kiln cannot tell yet whether clients risk stale values.",
-                "With after-outage keep, they do if they have a server list.")
         case .backups:
             .ok(
                 "Backed-up keys can keep a stale value after an outage.",

@@ -2,6 +2,7 @@
 internal import Coherence
 internal import HotKeys
 internal import NodeControl
+internal import NodeMemory
 internal import NodeTransport
 internal import NodeViews
 internal import Placement
@@ -50,6 +51,8 @@ struct StatusFacts {
     var worstLoss: WorstLoss?
     /// The time, in seconds since 1970.
     var unixSeconds = 0
+    /// The latest reason for which `after-outage` has hidden or discarded items, and its time.
+    var lastLoss: (text: String, unixSeconds: Int64)?
     /// The hot keys, the most requested first; nil if detection is off.
     var hotKeys: [HotKey]?
     /// The keys that look like a framework's sessions, and have no backup.
@@ -82,6 +85,7 @@ extension StatusFacts {
         loads = [(own, ownLoad)] + loads.filter { $0.id != own }
         topology = table?.topology
         unixSeconds = Int(shared.clock.reading.unixSeconds)
+        lastLoss = cluster?.problems.lastLoss ?? shared.shards.file?.loss.withLock { $0 }
         if report != nil { worstLoss = topology.flatMap(shared.health.worstLoss) }
         unprotectedSessions = shared.health.unprotectedSessions.withLock { $0 }
         nodes = loads.compactMap { id, load in

@@ -4,11 +4,33 @@ internal import Placement
 
 /// Describes the setting and what it has cost.
 enum AfterOutageText {
-    /// Describes the discarding of an address's items.
-    static func event(_ address: ClientAddress, _ setting: AfterOutage) -> String {
+    /// The end of every event that costs clients items.
+    private static let mark = " (see `kiln after-outage`)"
+
+    static let guestEvent =
+        "a near node has crashed: it hides older items from its own clients" + mark
+
+    /// Describes the closing or reopening of an address.
+    static func event(_ address: ClientAddress, _ setting: AfterOutage, hides: Bool) -> String {
         let moment = address.isOpen ? "takes clients again" : "no longer takes clients"
-        let items = setting == .forget ? "all items that clients may ask for there" : "its items"
-        return "\(address.member.name) \(moment): discarded \(items) (after-outage \(setting.name))"
+        let cost =
+            switch setting {
+            case .forget: ": discarded all items that clients may ask for there" + mark
+            case .auto: ": discarded its items" + mark
+            case .keep: hides ? ": it hides older items from its own clients" + mark : ""
+            }
+        return "\(address.member.name) \(moment)\(cost)"
+    }
+
+    /// Describes a step of the discarding that follows a stop of the majority.
+    static func event(keysOf member: Member, isLast: Bool) -> String {
+        "a majority of the nodes was down: discarded "
+            + (isLast ? "all items without a backup" + mark : "the items of \(member.name)")
+    }
+
+    /// Returns true if an event says that items were hidden or discarded.
+    static func isLoss(_ event: EventLog.Entry) -> Bool {
+        event.kind == .flush && event.text.hasSuffix(mark)
     }
 
     /// Describes a new verdict on how clients connect.
@@ -33,8 +55,8 @@ enum AfterOutageText {
     /// Returns a warning if a node's options ask for another setting than its cluster has.
     static func warning(_ configuration: ClusterConfiguration, _ actual: AfterOutage) -> String? {
         let wanted = configuration.ring.afterOutage
-        guard let option = configuration.afterOutageOption, wanted != actual else { return nil }
-        return "\(option) chooses after-outage \(wanted.name) only for a new cluster, and this one"
-            + " has \(actual.name): change it with `kiln after-outage \(wanted.name)`"
+        guard configuration.choosesAfterOutage, wanted != actual else { return nil }
+        return "--after-outage chooses \(wanted.name) only for a new cluster, and this one has"
+            + " \(actual.name): change it with `kiln after-outage \(wanted.name)`"
     }
 }

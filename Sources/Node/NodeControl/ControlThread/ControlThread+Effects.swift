@@ -25,7 +25,7 @@ extension ControlThread {
         case .sendStream(let message, let address): sendStream(message, to: address)
         case .install(let news):
             cluster.restart.note(news.topology.ring.afterOutage)
-            cluster.restart.note(instance.state.addresses.routing)
+            cluster.restart.note(instance.state.addresses, of: instance.id)
             if let next = tables.add(news) { installOnLoops(next) }
         case .leaseChanged(let lease): cluster.setLease(lease)
         case .suspicionChanged(let id, let isSuspect):

@@ -161,7 +161,12 @@ extension ControlThread {
         case .backup(_, let owner):
             "\(name(of: owner)) gets another backup node, because its former one confirmed nothing"
         case .afterOutage(let setting): "after-outage is now \(setting.name)"
-        case .discardItems(let address, let setting, _): AfterOutageText.event(address, setting)
+        case .discardItems(let address, let setting, let node):
+            AfterOutageText.event(address, setting, hides: node != nil)
+        case .discardAll(let member, let returned):
+            AfterOutageText.event(keysOf: member, isLast: !returned.isEmpty)
+        case .raiseGuestLimit: AfterOutageText.guestEvent
+        case .directClients(let id): "\(name(of: id)) has clients other than near nodes"
         case .clientRouting(let routing): AfterOutageText.event(routing)
         case .retire(let id): "\(name(of: id)) is leaving for good"
         case .split(let mark): "an arc of the ring is split in two at \(node.shown(mark))"
@@ -301,7 +306,8 @@ extension Event {
         case .tableChanged(_, let command):
             switch command {
             case .join, .admit, .remove: .member
-            case .flush, .flushPrefixes, .discardItems: .flush
+            case .discardItems(_, .keep, hidingAt: nil): .member
+            case .flush, .flushPrefixes, .discardItems, .discardAll, .raiseGuestLimit: .flush
             case .newEpoch, .followMode, .tell, .answer, .afterOutage, .backUp, .backup,
                 .backupRoles, .failOver, .listWitnesses:
                 .cluster

@@ -183,7 +183,7 @@ final class ControlThread {
         step(.stored(bytes: upkeep.storedBytes))
         if let flush = upkeep.sweptFlush { step(.flushesSwept(through: flush)) }
         following.tend(self)
-        cluster.restart.note(instance.state.addresses.routing)
+        cluster.restart.note(instance.state.addresses, of: instance.id)
         publishMetrics()
         reportStart()
     }
@@ -249,6 +249,8 @@ final class ControlThread {
             case .loopsAcknowledged: continueInstalling()
             case .copiesRecalled: endRecall()
             case .linkClosed(let id): step(.linkClosed(id))
+            case .clientWrote: step(.clientWrote)
+            case .guestAwaits(let bound): step(.guestAwaits(bound: bound))
             case .handOff(let report): step(.handOff(report))
             case .backup(let report): step(.backup(report))
             case .itemsRestamped(let epoch): step(.itemsRestamped(epoch: epoch))

@@ -10,12 +10,14 @@ package struct GuestStart: NodeStart {
     package let cluster: ClusterShared
     private let access: GuestAccess
     private let memory: KnownClusterFile?
+    private let isInPlace: Bool
 
     /// Reads the credentials; `handover` is the previous process's record, after a restart.
     package init(
         _ told: ClusterConfiguration, _ settings: GuestSettings, _ clock: NodeClock, loops: Int,
-        handover: [UInt8] = []
+        handover: [UInt8]? = nil
     ) throws(NodeError) {
+        isInPlace = handover != nil
         let name = told.nodeName ?? "near"
         access = try GuestAccess(settings, name: name, clock)
         memory = KnownClusterFile(settings)
@@ -25,7 +27,7 @@ package struct GuestStart: NodeStart {
         cluster = try ClusterShared(
             told, member: member, bootID: UInt64(clamping: clock.wallMicroseconds / 1_000),
             loops: loops, guest: access)
-        cluster.restart.bequeath((try? ClusterHandover(protobuf: handover))?.deletes ?? [])
+        cluster.restart.bequeath((try? ClusterHandover(protobuf: handover ?? []))?.deletes ?? [])
     }
 
     package func run(_ node: any ControlledNode) throws(NodeError) -> NodeThread.Handle {
@@ -33,7 +35,8 @@ package struct GuestStart: NodeStart {
             node.logger.warning("starting without the remembered members: \(problem)")
         }
         try cluster.inheritOwedDeletes(on: node)
-        return try GuestThread.start(GuestThread(node, cluster, access, memory))
+        return try GuestThread.start(
+            GuestThread(node, cluster, access, memory, isInPlace: isInPlace))
     }
 
     /// Throws unless a successor would find a table, without which it would serve nothing.

@@ -22,6 +22,7 @@ final class GuestThread {
     private let search: TableSearch
     private let relay: GuestRelay
     private let memory: KnownClusterFile?
+    private var boundFiles: GuestBoundFiles
     /// The members in the newest table.
     private var members: [Member] = []
     private var tables = TableInstaller()
@@ -41,12 +42,13 @@ final class GuestThread {
 
     init(
         _ node: any ControlledNode, _ cluster: ClusterShared, _ access: GuestAccess,
-        _ memory: KnownClusterFile?
+        _ memory: KnownClusterFile?, isInPlace: Bool
     ) throws(NodeError) {
         (self.node, self.cluster, self.access, self.memory) = (node, cluster, access, memory)
         events = try GuestEvents(wakeup: cluster.mailbox.wakeup.descriptor)
         search = TableSearch(access, cluster, events, known: memory?.known)
         relay = GuestRelay(access, cluster, events) { Self.complete($0, $1, node, cluster) }
+        boundFiles = GuestBoundFiles(access.settings, isInPlace: isInPlace, node.logger)
         now = node.clock.now
         report = StartReport(at: now)
     }
@@ -89,7 +91,9 @@ final class GuestThread {
                 loopsLeft = node.loopCount
                 _ = cluster.restart.carryOut(.enter(.stopped), on: node)
             case .restart(.loopEnded): loopsLeft? -= 1
-            case .leave: loopsLeft = 0
+            case .leave:
+                loopsLeft = 0
+                boundFiles.stop()
             // The rest concerns only members.
             default: break
             }
@@ -150,8 +154,9 @@ final class GuestThread {
         do throws(PlacementError) { topology = try Topology(protobuf: bytes) } catch {
             return warn("cannot read the cluster's routing table: \(error)")
         }
+        let mustWait = membership.epoch == 0 && !mayBegin(with: topology, of: source)
         switch search.membership.review(
-            epoch: topology.epoch, of: source, leaseEnd: cluster.lease.end, at: now)
+            epoch: mustWait ? 0 : topology.epoch, of: source, leaseEnd: cluster.lease.end, at: now)
         {
         case .install:
             joinedAt = joinedAt ?? now
@@ -167,6 +172,17 @@ final class GuestThread {
         }
     }
 
+    /// Returns false unless a table is of the guest's cluster, and allows the guest's bound.
+    private func mayBegin(with topology: Topology, of source: UInt64) -> Bool {
+        // Epoch 0 installs nothing, but lets the guest choose its cluster.
+        _ = search.membership.review(epoch: 0, of: source, leaseEnd: cluster.lease.end, at: now)
+        guard source == membership.cluster, loopsLeft == nil else { return false }
+        let isAdmitted = boundFiles.admits(topology, of: source)
+        access.bound.store(boundFiles.bound.value, ordering: .releasing)
+        if !isAdmitted { search.awaitNextTable(at: now) }
+        return isAdmitted
+    }
+
     private func remember(_ members: [Member], of source: UInt64, answeredAt: [Int]) {
         let known = KnownCluster(
             source, members: members, servers: access.settings.servers,
@@ -176,7 +192,8 @@ final class GuestThread {
 
     private func install(_ news: TableUpdate) {
         do throws(PlacementError) {
-            let routes = try RoutingTable(news.topology, for: cluster.member.id)
+            let routes = try RoutingTable(
+                news.topology, for: cluster.member.id, guestBound: boundFiles.bound.value)
             let table = ClusterTable(routes, news, bootID: cluster.bootID)
             cluster.table.withLock { $0 = table }
             cluster.metrics.withLock { $0.epoch = table.epoch }

@@ -11,6 +11,8 @@ internal import Synchronization
 final class TableSearch {
     /// The pause after an answer, while the guest needs a table or is about to change its cluster.
     private static let shortPause = Interval.milliseconds(500)
+    /// The pause at one server while the cluster starts the epoch that a crashed guest needs.
+    private static let epochPause = Interval.milliseconds(10)
     /// The pause of a guest that serves, at a server that is silent or is no member.
     private static let doubtPause = Interval.seconds(5)
     /// The pause at a member, in seconds; it varies so that a fleet does not ask in step.
@@ -39,6 +41,8 @@ final class TableSearch {
     private var remembered: [Probe]
     private var nextTurn: Instant?
     private var hasLease = false
+    /// The time of the first table that did not allow the guest's bound.
+    private var awaitedSince: Instant?
 
     init(
         _ access: GuestAccess, _ cluster: ClusterShared, _ events: GuestEvents,
@@ -61,14 +65,17 @@ final class TableSearch {
     /// Returns the reason why each address has given no table.
     func problem(at now: Instant) -> String {
         let foreign = foreignServers(at: now)
-        let asked = probes + (membership.cluster == 0 ? remembered : [])
+        let asked = probes + (membership.epoch == 0 ? remembered : [])
         let reasons = asked.compactMap { probe -> String? in
             let failure = probe.isAnsweredByLink ? "" : probe.lastFailure
             let reason = foreign.contains(probe.place) ? PeerGreeting.otherCluster : failure
             return reason.isEmpty ? nil : "\(probe.place.text): \(reason)"
         }
         let remedy = "to use the other cluster, list only its nodes, and stop and start this node"
-        return (reasons + (foreign.isEmpty ? [] : [remedy])).joined(separator: "; ")
+        let wait = "this node has crashed, and the cluster has yet to hide its older items"
+        let isWaiting = awaitedSince != nil && membership.epoch == 0
+        return (reasons + (foreign.isEmpty ? [] : [remedy]) + (isWaiting ? [wait] : []))
+            .joined(separator: "; ")
     }
 
     /// True if no address can be tried, as on a machine whose network or DNS has yet to start.
@@ -89,6 +96,9 @@ final class TableSearch {
 
     // MARK: Asking
 
+    /// Asks one server more often for a moment, because a newer table is about to follow.
+    func awaitNextTable(at now: Instant) { awaitedSince = awaitedSince ?? now }
+
     /// Ends the attempts that have timed out, and begins those that are due.
     func tend(hasLease: Bool, members: [Member], at now: Instant) {
         self.hasLease = hasLease
@@ -105,11 +115,16 @@ final class TableSearch {
                 open(probe, at: now)
             }
         }
-        if membership.cluster == 0 { askRememberedMember(at: now) }
+        if membership.epoch == 0 { askRememberedMember(at: now) }
     }
 
     private func isDue(_ server: Int, _ members: [Member], at now: Instant) -> Bool {
         let probe = probes[server]
+        if let awaitedSince, membership.epoch == 0, now < awaitedSince + Self.shortPause,
+            server == membership.servers(naming: membership.cluster).first
+        {
+            return now >= probe.answeredAt + Self.epochPause
+        }
         guard hasLease, !membership.isOutvoted else {
             // A slow answer shows a busy server, which needs its time for the guests' links.
             let pause = min(max(probe.roundTrip * 4, Self.shortPause), Self.doubtPause)

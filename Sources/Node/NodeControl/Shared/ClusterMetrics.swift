@@ -82,10 +82,10 @@ package struct Problems: Sendable {
     package var unprotectedKeys: String?
     /// The way in which clients may read stale values after an outage.
     package var staleRisk: StaleRisk?
-    /// The time at which the cluster began to learn how its clients connect.
-    fileprivate var learningSince: Instant?
-    /// True if clients are known to choose a node by key.
-    package var hasServerList = false
+    /// The latest event by which `after-outage` has hidden or discarded items.
+    package var lastLoss: (text: String, unixSeconds: Int64)?
+    /// True if the address of some member hides older values after an outage.
+    package var hidesAfterOutage = false
     /// The running members of an older release than the newest among them.
     package var outdated: [String] = []
     /// The running members that own no keys because they were lost repeatedly.
@@ -104,11 +104,12 @@ extension Problems {
     fileprivate mutating func reviewClients(_ control: ControlThread) {
         let outages = control.instance.topology.map { OutageProtection($0, control) }
         (unprotectedKeys, staleRisk) = (outages?.warning, outages?.risk)
-        hasServerList = outages?.routing == .byKey
-        guard outages?.isLearning == true else { return }
-        let since = learningSince ?? control.now
-        learningSince = since
-        if since.duration(to: control.now) < OutageProtection.learningTime { staleRisk = .learning }
+        let book = control.instance.state.addresses
+        hidesAfterOutage =
+            control.instance.topology?.members.contains { book.dropsWrites(at: $0.id) } ?? false
+        // Other events soon displace this one from the log.
+        guard let event = control.events.events.last(where: AfterOutageText.isLoss) else { return }
+        lastLoss = (event.text, event.unixSeconds)
     }
 }
 

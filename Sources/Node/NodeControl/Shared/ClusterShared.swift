@@ -69,6 +69,10 @@ package enum ControlMail: Sendable {
     case abandoned(ControlRequest)
     /// A node's decisions about its hot keys; `isActedOn` is false if it only observes.
     case decided([CoherenceMessage.Decision], by: NodeID, isActedOn: Bool)
+    /// A client other than a guest or one of Kiln's tools has written for the first time.
+    case clientWrote
+    /// A guest's bound needs a new epoch.
+    case guestAwaits(bound: UInt64)
     /// A step of a restart in place.
     case restart(OwnRestart.Input)
     /// An owner has sent this guest an encoded routing table.
@@ -201,10 +205,16 @@ package final class ClusterShared: Sendable {
         mailbox.post(mail) { waiting in
             guard waiting.count >= Self.mailLimit else { return true }
             return switch mail {
-            case .linkClosed, .request, .replicate, .heatCounted, .decided, .table: false
+            case .linkClosed, .request, .replicate, .heatCounted, .decided, .table, .guestAwaits:
+                false
             default: true
             }
         }
+    }
+
+    /// Tells the control thread, once, that this node's address has clients of its own.
+    package func noteDirectWriter() {
+        if restart.isFirstDirectWriter() { post(.clientWrote) }
     }
 
     // MARK: From the control thread to event loops

@@ -60,8 +60,9 @@ package final class SharedRestart: Sendable {
     private let inheritedEpoch = Atomic<UInt64>(0)
     private let isArriving = Atomic<Bool>(false)
     private let keepsItems = Atomic<Bool>(false)
-    /// True if clients are known to use a server list.
-    private let hasServerLists = Atomic(false)
+    /// True if the cluster knows that this node's clients drop writes while it is down.
+    private let dropsWrites = Atomic(false)
+    private let hasDirectWriter = Atomic(false)
     /// The times by which other members' successors are due.
     private let successors = Mutex<[NodeID: Instant]>([:])
 
@@ -149,14 +150,20 @@ package final class SharedRestart: Sendable {
     /// Records the `--after-outage` that is in force when a routing table arrives.
     func note(_ setting: AfterOutage) { keepsItems.store(setting == .keep, ordering: .releasing) }
 
-    /// Records the cluster's verdict on how its clients connect.
-    func note(_ routing: ClientRouting) {
-        hasServerLists.store(routing == .byKey, ordering: .releasing)
+    /// Records what the cluster knows about this node's clients.
+    func note(_ addresses: AddressBook, of node: NodeID) {
+        dropsWrites.store(addresses.dropsWrites(at: node), ordering: .releasing)
     }
 
-    /// True if an address that reopens would hide its older values.
+    /// Returns true only at the first call.
+    func isFirstDirectWriter() -> Bool {
+        !hasDirectWriter.load(ordering: .relaxed)
+            && !hasDirectWriter.exchange(true, ordering: .relaxed)
+    }
+
+    /// True if this address, once reopened, would hide its older values.
     package var wouldHide: Bool {
-        hasServerLists.load(ordering: .acquiring) && !keepsItems.load(ordering: .acquiring)
+        dropsWrites.load(ordering: .acquiring) && !keepsItems.load(ordering: .acquiring)
     }
 
     /// False if the cluster keeps all items.

@@ -36,6 +36,8 @@ package final class GuestAccess: Sendable {
     package let serverListFault = Mutex<ServerListFault?>(nil)
     /// True once the guest has reached all owners, or has stopped waiting for the last ones.
     package let hasStarted = Atomic(false)
+    /// The epoch before which the guest hides values; it is final before the first table.
+    package let bound = Atomic<UInt64>(0)
     /// The last time that a node refused the login, or either side the other's certificate.
     let refusedAt = Mutex(Instant.distantPast)
     /// The number of times that the credentials have been read again.

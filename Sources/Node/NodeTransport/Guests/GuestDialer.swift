@@ -171,6 +171,7 @@ package final class GuestDialer {
         var greeting = access.greeting
         greeting.purpose = purpose
         greeting.tunnelEnd = tunnelEnd
+        greeting.bound = access.bound.load(ordering: .acquiring)
         return Array(greeting.line.utf8)
     }
 

@@ -1,6 +1,6 @@
 // After TLS and the login, one command turns a client connection into a guest's link:
 //
-//     guest  kiln guest VERSION PURPOSE SECRET NAME [OWNER]
+//     guest  kiln guest VERSION PURPOSE SECRET NAME [OWNER | BOUND]
 //     owner  OK, and a `welcome` frame; or one error line
 //
 // A guest sends the command after a refused login too, so that the owner can report it by name.
@@ -35,6 +35,8 @@ package struct GuestGreeting: Equatable, Sendable {
     package let name: String
     /// The owner to which a tunnel leads.
     package var tunnelEnd: NodeID?
+    /// On a link, the epoch before which the guest hides values, or 0.
+    package var bound: UInt64 = 0
 
     init(_ purpose: Purpose, secret: String, name: String) {
         self.purpose = purpose
@@ -51,8 +53,8 @@ package struct GuestGreeting: Equatable, Sendable {
         else { return nil }
         self.init(purpose, secret: words[2], name: words[3])
         self.version = version
-        guard purpose == .tunnel else { return }
-        tunnelEnd = words.dropFirst(4).first.flatMap { UInt64($0) }.map { NodeID($0) }
+        let last = words.dropFirst(4).first.flatMap { UInt64($0) }
+        if purpose == .tunnel { tunnelEnd = last.map { NodeID($0) } } else { bound = last ?? 0 }
     }
 
     /// Parses a whole line; returns nil for any other command.
@@ -63,8 +65,8 @@ package struct GuestGreeting: Equatable, Sendable {
     }
 
     var line: String {
-        let owner = tunnelEnd.map { " \($0.value)" } ?? ""
-        return "kiln guest \(version) \(purpose.rawValue) \(secret) \(name)\(owner)\r\n"
+        let last = (tunnelEnd?.value ?? (bound > 0 ? bound : nil)).map { " \($0)" } ?? ""
+        return "kiln guest \(version) \(purpose.rawValue) \(secret) \(name)\(last)\r\n"
     }
 
     /// The guest's ID; the hash is cryptographic, so that nobody can choose another node's.

@@ -16,6 +16,8 @@ public struct GuestSettings: Equatable, Sendable {
     public var tls: TLSSettings?
     /// The directory in which the guest remembers its cluster, if it has one.
     public var stateDirectory: String?
+    /// The path of the guest's Unix socket, next to which it records that it runs.
+    public var socketPath: String?
 
     /// Creates the settings for a cluster without accounts or TLS.
     public init(servers: [NodeAddress]) { self.servers = servers }

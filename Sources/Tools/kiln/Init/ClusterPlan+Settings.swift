@@ -23,9 +23,9 @@ extension ClusterPlan {
 
     /// The settings that the founders store in the cluster.
     var clusterSettings: [Setting] {
-        let keep = Setting("after-outage", "keep", comment: "no client has a server list")
+        let keep = Setting("after-outage", "keep", comment: "the balancer's address stays up")
         let own = settings[.nodes, default: []].filter { Self.foundingOptions.contains($0.name) }
-        return (clients == .serverList ? [] : [keep]).overridden(by: own)
+        return (clients == .balancer ? [keep] : []).overridden(by: own)
     }
 
     /// Returns the settings of a node's kiln.conf.
@@ -38,9 +38,6 @@ extension ClusterPlan {
         if founders.names.contains(node.name.text) || isFoundedAgain {
             let count = Setting("bootstrap-expect", "\(founders.count)")
             all += [count].overridden(by: clusterSettings)
-        } else if clients == .serverList, !all.values(of: "save-to").isEmpty {
-            // The node would otherwise warn that `save-to` implies another value.
-            all += clusterSettings.filter { $0.name == "after-outage" }
         }
         return all.overridden(by: settings[.folder(node.name.text), default: []])
     }

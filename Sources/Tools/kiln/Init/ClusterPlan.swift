@@ -50,10 +50,6 @@ struct ClusterPlan {
                 Setting("save-timeout", "\(saveSeconds)"), Setting("keep-vote", "true"),
             ]
         ]
-        if clients == .serverList {
-            let reason = "with save-to alone, these clients could read stale values"
-            settings[.nodes]?.append(Setting("after-outage", "auto", comment: reason))
-        }
         // This is for the nodes that forward most requests; many clients time out after 1 s.
         let wait = Setting("interruption-wait", "900", comment: "ms; below the clients' timeout")
         if clients == .nearNodes { settings[.nearNodes] = [wait] }

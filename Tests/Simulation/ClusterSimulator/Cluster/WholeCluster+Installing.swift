@@ -36,7 +36,8 @@ extension WholeCluster {
         process.newsCount += 1
         if topology.epoch != process.table?.epoch {
             do throws(PlacementError) {
-                process.table = try RoutingTable(topology, for: node.id)
+                process.table = try RoutingTable(
+                    topology, for: node.id, guestBound: node.guest?.bound.value ?? 0)
             } catch { throw Finding("every topology makes a table", "\(node.name): \(error)") }
             world.coverage.add(.tables)
         }

@@ -81,6 +81,7 @@ extension WholeCluster {
         try carryOut(effects, on: node, process)
         takeOver(on: node, process)
         try step(.resolved(clientIP: "192.0.2.\(index + 1)"), on: index)
+        if pool.reportsClients { try step(.clientWrote, on: index) }
     }
 
     // MARK: Steps
@@ -205,6 +206,13 @@ extension WholeCluster {
             if let hiding { noteBound(epoch, at: hiding, bootID: address.member.bootID) }
             pool.discardingEpoch = max(pool.discardingEpoch, epoch)
             world.coverage.add(address.isOpen ? .addressesReopened : .addressesClosed)
+        case .tableChanged(let epoch, .discardAll):
+            pool.discardingEpoch = max(pool.discardingEpoch, epoch)
+            pool.majorityEpoch = max(pool.majorityEpoch, epoch)
+            world.coverage.add(.majoritiesDiscarded)
+        case .tableChanged(let epoch, .raiseGuestLimit):
+            pool.discardingEpoch = max(pool.discardingEpoch, epoch)
+            world.coverage.add(.guestEpochs)
         case .tableChanged(_, .split): world.coverage.add(.splits)
         case .tableChanged(_, .replicate): world.coverage.add(.replications)
         case .tableChanged(_, .newEpoch): world.coverage.add(.renewals)

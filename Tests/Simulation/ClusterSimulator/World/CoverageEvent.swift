@@ -39,6 +39,7 @@ public enum CoverageEvent: Int, CaseIterable, Sendable {
     case abandonedValuesRefused, abandonedValuesFollowed
     case addressesClosed, addressesReopened, commandsAtReopened, failovers, droppedWritesRead
     case commandsUnderBounds, valuesHidden, renewedValuesHidden
+    case majoritiesDiscarded, majoritiesStopped, guestEpochs, valuesHiddenAtGuests
     case connectionsReset, connectionsCut, binaryResponses, touches, oversizeValues
     case uploads, uploadsBuffered, uploadsRedirected, clientFlushes, flushesAwaited
     // Whole nodes: hot copies.
@@ -176,6 +177,7 @@ extension CoverageEvent {
         .abandonedValuesRefused, .abandonedValuesFollowed,
         .addressesClosed, .addressesReopened, .commandsAtReopened, .failovers, .droppedWritesRead,
         .commandsUnderBounds, .valuesHidden, .renewedValuesHidden,
+        .majoritiesDiscarded, .majoritiesStopped,
         .clocksReadEarly, .connectionsCut, .binaryResponses, .touches, .oversizeValues, .uploads,
         .uploadsBuffered, .uploadsRedirected, .clientFlushes, .flushesAwaited,
         .fillsGranted, .fillsStored, .fillsRefused, .fillsReleased, .fillsHeldBack,
@@ -206,6 +208,6 @@ extension CoverageEvent {
     public static let guests: [CoverageEvent] = [
         .guestsStarted, .guestsCloned, .guestsKilled, .guestsStopped, .guestsPaused,
         .guestLinksLost, .guestCopies, .guestsInterrupted, .tunnelsOpened, .prefixRecalls,
-        .longOutages,
+        .longOutages, .guestEpochs, .valuesHiddenAtGuests,
     ]
 }

@@ -11,8 +11,18 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 app.kubernetes.io/part-of: kiln
 {{- end -}}
 
+{{/* Not empty if the release has the balanced service. Unless the values say otherwise, an installed one stays. */}}
+{{- define "kiln.isBalanced" -}}
+{{- if kindIs "bool" .Values.balancedService -}}
+{{- if .Values.balancedService }}true{{ end -}}
+{{- else if lookup "v1" "Service" .Release.Namespace (printf "%s-client" (include "kiln.name" .)) -}}
+true
+{{- end -}}
+{{- end -}}
+
+{{/* The address at which near nodes and Kiln's own commands find a node. */}}
 {{- define "kiln.clientAddress" -}}
-{{ include "kiln.name" . }}-client.{{ .Release.Namespace }}.svc:11211
+{{ include "kiln.name" . }}{{ if include "kiln.isBalanced" . }}-client{{ end }}.{{ .Release.Namespace }}.svc:11211
 {{- end -}}
 
 {{- define "kiln.nearPath" -}}

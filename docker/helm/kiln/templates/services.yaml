@@ -16,8 +16,9 @@ spec:
     - {name: peer, port: 21211}
     - {name: gossip, port: 21211, protocol: UDP}
     - {name: http, port: 31211}
+{{- if include "kiln.isBalanced" . }}
 ---
-# The address for clients, which leads to any ready node.
+# One address for clients, which leads to any ready node.
 apiVersion: v1
 kind: Service
 metadata:
@@ -29,3 +30,4 @@ spec:
   selector: {app.kubernetes.io/name: {{ $name }}}
   ports:
     - {name: memcached, port: 11211}
+{{- end }}

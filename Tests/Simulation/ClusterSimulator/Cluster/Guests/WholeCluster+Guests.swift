@@ -19,6 +19,8 @@ struct ClusterGuest {
     var membership = GuestMembership(servers: ClusterGuest.ownServers.count + 1)
     /// The only keys that the guest may copy; its clients ask for all, as a faulty guest would.
     var prefix: [UInt8] = []
+    /// The record that each process leaves to the next.
+    var bound = GuestBound()
     /// True once the process has returned its leases.
     var isStopping = false
     /// True if no other process follows.
@@ -54,6 +56,9 @@ extension WholeCluster {
         if isClone { world.coverage.add(.guestsCloned) }
         node.guest?.id = twin.flatMap { isClone ? $0.id : nil } ?? NodeID(seeds.next())
         node.guest?.membership = ClusterGuest().membership
+        // The machine never reboots, so only an orderly stop leaves the bound as it is.
+        if let guest = node.guest, guest.isStopping { node.guest?.bound = guest.bound.stopped }
+        node.guest?.bound.start(machineBootID: 1, isInPlace: false)
         node.guest?.isStopping = false
         let (bootID, now) = (node.machine.bootID, clock(of: node.index))
         let items = openItems(of: node, cluster: 0)
@@ -90,6 +95,9 @@ extension WholeCluster {
             let topology = source.table?.topology
         {
             try offer(topology, to: node, process)
+            if node.guest?.membership.epoch == 0, let bound = node.guest?.bound.value {
+                try step(.guestAwaits(bound: bound), on: member.index)
+            }
         }
         tryDirectWays(of: process)
         try judgeCopies(ofGuest: node)
@@ -165,7 +173,7 @@ extension WholeCluster {
             }
             try offer(topology, to: nodes[loop.address.machine], process)
         case .serves(_, let end): process.lease.end = max(process.lease.end, end)
-        case .heat, .load: break
+        case .heat, .load, .awaits: break
         }
     }
 
@@ -177,6 +185,9 @@ extension WholeCluster {
         let (newest, now) = (node.guest?.membership.epoch ?? 0, clock(of: node.index))
         for server in ClusterGuest.ownServers where newest == 0 {
             node.guest?.membership.record(Self.ownCluster, from: server, at: now)
+        }
+        guard newest > 0 || node.guest?.bound.admits(topology, of: Self.ownCluster) == true else {
+            return
         }
         let verdict = node.guest?.membership.review(
             epoch: topology.epoch, of: Self.ownCluster, leaseEnd: process.lease.end, at: now)
@@ -194,7 +205,7 @@ extension WholeCluster {
         let node = nodes[loop.address.machine]
         guard let guest = node.guest else { return nil }
         var pass = GuestPass(isLeaseLink: loop.router.isLeaseLink(number))
-        pass.prefix = guest.prefix
+        (pass.prefix, pass.bound) = (guest.prefix, guest.bound.value)
         return (guest.id, pass)
     }
 
@@ -265,6 +276,7 @@ extension WholeCluster {
             try drillNetwork(of: guest)
             try drillFlushes(of: guest)
             if havoc.chance(permille: 500) { try cutOffForLong(guest) }
+            try drillCrash(of: guest)
         }
         for node in nodes.guests {
             node.guest?.isRetired = true
@@ -275,7 +287,7 @@ extension WholeCluster {
         try settle(within: ClusterSimulation.tables, "a cluster does not miss its guests")
     }
 
-    private mutating func awaitGuests() throws(Finding) {
+    mutating func awaitGuests() throws(Finding) {
         guard let epoch = topologies.keys.max() else { return }
         let end = world.now + ClusterSimulation.tables
         for node in nodes.guests {

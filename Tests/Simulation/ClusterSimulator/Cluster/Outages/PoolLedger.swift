@@ -32,9 +32,14 @@ struct PoolLedger {
     var discardingEpoch: UInt64 = 0
     /// For each address bound's epoch, the start of the process that reopened the address.
     var reopenings: [UInt64: Int64] = [:]
+    /// The newest epoch in which all items were discarded, because the majority had stopped.
+    var majorityEpoch: UInt64 = 0
+    /// True if the nodes take their clients for libraries that drop writes, and not for tools.
+    let reportsClients: Bool
 
     init(_ options: SimulationOptions, keys: Int) {
         random = SeededGenerator(seed: options.seed, purpose: 61)
+        reportsClients = random.chance(permille: 500)
         homes = Array(repeating: (.none, 0), count: keys)
         starts = Array(repeating: 0, count: options.machines)
     }

@@ -5,6 +5,7 @@ import Coherence
 import ControlPlane
 import Placement
 import Primitives
+import Raft
 import Routing
 import SWIM
 
@@ -127,7 +128,54 @@ extension WholeCluster {
             }
         }
         if pool.random.chance(permille: 300) { try dropWritesByUnknownHash() }
+        if pool.random.chance(permille: 300) { try stopMajority() }
         try choose(.keep)
+    }
+
+    /// Kills a majority of the voters; no address may serve an older value once they are back.
+    private mutating func stopMajority() throws(Finding) {
+        try choose(.auto)
+        guard let voters = leaderControl?.raft.configuration.voters, isMissingNoDisk,
+            case let machines = nodes.filter({ voters.contains($0.id) }),
+            machines.count == voters.count, machines.allSatisfy(\.hasDisk)
+        else { return }
+        let values = try storeOrdinaryKeys()
+        let count = machines.count / 2 + 1 + pool.random.below((machines.count + 1) / 2)
+        world.note("drill: \(count) of \(machines.count) voters stop")
+        world.coverage.add(.majoritiesStopped)
+        for node in machines.shuffled(using: &pool.random).prefix(count) {
+            let pause = pool.random.within(Self.installing...Self.removal / 5)
+            stop(node.index, losingPower: false, forHowLong: pause)
+        }
+        try run(until: world.now + Self.removal / 5)
+        try settle(within: ClusterSimulation.recovery, "a majority comes back")
+        try run(until: world.now + Self.installing)
+        try settle(within: ClusterSimulation.recovery, "a majority comes back")
+        for index in nodes.indices {
+            try demandGone(values, at: index, "a stop of the majority discards all items")
+        }
+    }
+
+    /// Writes the keys that never had a backup, and returns the acknowledged values.
+    mutating func storeOrdinaryKeys() throws(Finding) -> [(key: Int, value: String)] {
+        var values: [(key: Int, value: String)] = []
+        for key in keys.indices where !ledger.wasBackedUp[key] {
+            let (write, reply) = try carryOut(
+                .set, key, at: key % nodes.count, seconds: 0, patience: Self.outagePatience)
+            if reply == .done, let value = write.after?.value { values.append((key, value)) }
+        }
+        return values
+    }
+
+    /// Checks that no read through a machine returns one of these values.
+    mutating func demandGone(
+        _ values: [(key: Int, value: String)], at index: Int, _ property: String
+    ) throws(Finding) {
+        for (key, value) in values {
+            let (read, reply) = try carryOut(.gets, key, at: index, patience: Self.outagePatience)
+            guard case .hit(value, _) = reply else { continue }
+            throw Finding(property, "\(read.brief) through m\(index) is told \(value)")
+        }
     }
 
     mutating func choose(_ setting: AfterOutage) throws(Finding) {
@@ -154,7 +202,8 @@ extension WholeCluster {
         guard let bootID = node.process?.bootID else { return model }
         let home = node.index
         model.homesAsOf = isDiscarded ? world.now : nil
-        let began = world.now
+        let (began, majorityEpoch) = (world.now, pool.majorityEpoch)
+        let hasOtherVoters = leaderControl?.raft.configuration.voters.count ?? 0 > 2
         for key in own { try write(key, at: home, &model) }
         world.note("drill: the address of \(node.name) closes under a hashing client")
         // Keep the machine down until the drill starts it.
@@ -184,6 +233,9 @@ extension WholeCluster {
         try run(until: world.now + Self.installing)
         try settle(within: ClusterSimulation.recovery, "an address reopens")
         for key in own { try read(key, at: home, model) }
+        guard !hasOtherVoters || majorityEpoch == pool.majorityEpoch else {
+            throw Finding("one node is no majority", "all items are discarded for \(node.name)")
+        }
         return model
     }
 

@@ -41,10 +41,13 @@ extension WholeCluster {
 
     /// Takes an address down under a client whose hash has nothing to do with the table's.
     mutating func dropWritesByUnknownHash() throws(Finding) {
-        guard pool.table?.followMode != .off else { return }
         try choose(.auto)
         guard let leader else { return }
-        try ask(.clientRouting(.byKey), at: leader)
+        // Clients that the cluster knows nothing about are protected too.
+        let isLearned = pool.table?.followMode != .off && pool.random.chance(permille: 500)
+        let routing = isLearned ? ClientRouting.byKey : .unknown
+        try ask(.clientRouting(routing), at: leader)
+        for index in nodes.indices where !isLearned { try step(.clientWrote, on: index) }
         // A node that starts after a prefix flush gives new versions to the items that it receives.
         if pool.random.chance(permille: 500) {
             try ask(.flushPrefix(Array("key-".utf8)), at: leader)
@@ -52,7 +55,7 @@ extension WholeCluster {
         try run(until: world.now + 1_500_000_000)
         let owners = nodes.filter { $0.index != leader && $0.weight > 0 }
         guard let victim = pool.random.pick(owners),
-            nodes.allSatisfy({ $0.process?.control.state.addresses.routing == .byKey })
+            nodes.allSatisfy({ $0.process?.control.state.addresses.routing == routing })
         else { return }
         if pool.random.chance(permille: 300),
             let other = pool.random.pick(owners.filter { $0 !== victim })
@@ -97,6 +100,38 @@ extension WholeCluster {
             }
             try read(key, at: first.index, model)
         }
+    }
+
+    /// Kills a guest, which must then hide older values from its own clients and from no others.
+    mutating func drillCrash(of guest: ClusterNode) throws(Finding) {
+        guard !options.hasFlash, pool.random.chance(permille: 500) else { return }
+        let setting = pool.table?.ring.afterOutage ?? .keep
+        areClientsHeld = true
+        defer { areClientsHeld = false }
+        try choose(.auto)
+        try run(until: world.now + ClusterClient.patience + Self.outagePatience)
+        let values = try storeOrdinaryKeys()
+        let table = pool.table
+        world.note("drill: \(guest.name) crashes")
+        // The bound must outlast the process that has set it.
+        for isOrderly in [false, true] {
+            guest.guest?.isStopping = isOrderly
+            stop(guest.index, losingPower: false, forHowLong: 0)
+            try awaitGuests()
+            try demandGone(values, at: guest.index, "a crashed guest comes back empty")
+        }
+        // Keys that change their owner may lose their items.
+        let isStable =
+            table?.members == pool.table?.members && table?.overrides == pool.table?.overrides
+        for (key, value) in values where isStable {
+            let index = pool.random.below(nodes.count)
+            let (read, _) = try carryOut(.gets, key, at: index, patience: Self.outagePatience)
+            if read.before?.value == value { world.coverage.add(.valuesHiddenAtGuests) }
+        }
+        guard !isStable || table?.records == pool.table?.records else {
+            throw Finding("a guest's crash discards nothing", guest.name)
+        }
+        try choose(setting)
     }
 
     /// Reads keys through another node, which leaves copies, and then at their address.
