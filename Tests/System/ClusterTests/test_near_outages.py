@@ -194,6 +194,34 @@ def test_the_replies_and_owed_deletes_are_the_same_early_and_late_in_an_outage(c
     assert found(member, piped) == []
 
 
+def test_a_client_that_leaves_while_it_waits_loses_no_delete_and_holds_no_socket(cluster, near):
+    member, keys = cluster.nodes[0], names(b"left:", 2000)
+    fill(member, keys)
+    with cut_off(cluster, near), near.connect() as observer:
+        with near.connect() as client:
+            client.send(b"get session:left\r\n")
+            time.sleep(0.6)  # The read is given up at its silent owner, which pauses the connection.
+            client.send(b"".join(b"delete %b noreply\r\nmn\r\n" % key for key in keys))
+        wait_until(lambda: observer.statistics()["curr_connections"] == "1", "the connection is closed", 30)
+    await_delivery(near)
+    assert found(member, keys) == []
+
+
+@pytest.mark.parametrize(
+    "between",
+    [b"ms behind 900000 q\r\n%b\r\n" % bytes(900_000), b"stats cluster\r\n", b"mn\r\n" * 5000],
+    ids=["a large value", "a streamed reply", "local commands"],
+)
+def test_a_failed_quiet_write_closes_its_connection_only_after_the_commands_behind_it(cluster, near, between):
+    member, keys = cluster.nodes[0], names(b"behind:", 2)
+    fill(member, keys)
+    with cut_off(cluster, near), near.connect() as client:
+        client.send(b"md %b q I\r\n%bmd %b q I\r\n" % (keys[0], between, keys[1]))
+        assert client.read_to_end() == b""
+    await_delivery(near)
+    assert found(member, keys) == []
+
+
 def test_a_near_node_that_starts_before_its_network_owes_its_writes(cluster):
     member, machine = cluster.nodes[0], cluster.add_near_machine("booting")
     keys = replaced, deleted, logout, untouched = [b"boot:replaced", b"boot:deleted", b"session:boot", b"boot:kept"]

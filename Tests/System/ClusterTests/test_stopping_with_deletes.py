@@ -36,7 +36,7 @@ def test_undelivered_deletes_are_sent_after_the_next_start():
         finally:
             resume(owner.process)
         assert refused == keys[:20]
-        assert "the node sends them when it starts again" in home.log() and '"deletes":"20"' in home.log()
+        assert "the node sends them if it starts again" in home.log() and '"deletes":"20"' in home.log()
         cluster.restart(1)
         cluster.await_ring(2)
         assert_gone(cluster, cluster.nodes[1], refused, keys[20:])

@@ -97,6 +97,22 @@ def test_a_write_that_a_paused_owner_missed_removes_the_old_value():
         assert guest.get("owed") != b"old"
 
 
+def test_a_killed_near_node_without_a_state_directory_leaves_its_deletes_next_to_its_socket():
+    with Cluster([1]) as cluster, Guest(cluster.nodes[0].name) as guest, guest.connect() as client:
+        owner = cluster.nodes[0]
+        store(owner, "owed", b"old")
+        pause(owner.process)
+        try:
+            assert client.get(b"owed") is None
+            assert client.set(b"owed", b"new") == b"NOT_STORED"
+            guest.process.kill()
+            guest.process.wait()
+        finally:
+            resume(owner.process)
+        with Guest(owner.name, "-s", guest.path), owner.connect() as reader:
+            wait_until(lambda: reader.get(b"owed") is None, "the delete is delivered", PATIENCE_SECONDS)
+
+
 @pytest.mark.timed
 def test_locks_avoid_an_owner_that_hangs():
     with Cluster([1, 1, 1]) as cluster, ExitStack() as stack:

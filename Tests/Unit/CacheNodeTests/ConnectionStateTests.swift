@@ -45,7 +45,7 @@ import Testing
             (.login, [.receive, .receive, .receive]), (.commands, [.receive, .receive, .receive]),
             (.swallowing, [.receive, .receive, .receive]),
             (.streaming, [.receiveInStream, .receiveInStream, .receiveInStream]),
-            (.paused, [.watchPaused, .close, .close]),
+            (.paused, [.watchPaused, .watchPaused, .watchPaused]),
             (.unread, [.receiveRest, .send, .send]), (.closing, [.receive, .receive, .close]),
             (.closed, [.ignore, .ignore, .ignore]),
         ] as [(Start, [ConnectionState.EventAction])])

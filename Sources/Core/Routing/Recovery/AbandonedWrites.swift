@@ -15,8 +15,8 @@
 public import MemcacheProtocol
 public import Primitives
 
-/// The writes of a connection that must not be sent any more.
-enum Abandonment { case none, backedUp, all }
+/// The requests of a connection that must not be sent any more; each case includes those before it.
+enum Abandonment: Comparable { case none, slowReads, backedUp, all }
 
 /// Detects that an event loop has stalled for so long that its clients may have timed out.
 public struct StallWatch: Sendable {
@@ -102,9 +102,10 @@ extension Forwarder {
     mutating func hangUp(_ connection: ConnectionNumber, isLate: Bool, _ responder: inout Responder)
         -> Bool
     {
-        guard let queue = responder.replies.connections.find(connection), !queue.pointee.isPeer,
-            queue.pointee.waitingCount > 0
+        guard let queue = responder.replies.connections.find(connection), !queue.pointee.isPeer
         else { return isLate }
+        queue.pointee.abandoned = max(queue.pointee.abandoned, .slowReads)
+        guard queue.pointee.waitingCount > 0 else { return isLate }
         guard !queue.pointee.hasGivenUp else { return true }
         let now = now
         let sent = values(of: connection, responder)

@@ -145,6 +145,19 @@ extension ClusterRouter {
     @inlinable
     public var hasCutConnections: Bool { !responder.replies.cut.isEmpty }
 
+    /// The connections that will be cut after an iteration in which they forward nothing.
+    public var lingeringConnections: [ConnectionNumber] {
+        responder.replies.lingering.map(\.connection)
+    }
+
+    /// True if there are ``lingeringConnections``.
+    public var hasLingeringConnections: Bool { !responder.replies.lingering.isEmpty }
+
+    /// Keeps a lingering connection for another iteration, because it has unread commands.
+    public mutating func postponeCut(of connection: ConnectionNumber) {
+        responder.replies.postponeCut(of: connection)
+    }
+
     /// Cuts a connection whose `noreply` or quiet command has just failed.
     public mutating func cutOff(
         _ connection: inout RoutedConnection, behind reply: inout ReplyBuffer

@@ -91,6 +91,14 @@ public struct ReplyOrder: ~Copyable {
         queue.pointee.cut(behind: slot)
     }
 
+    /// Counts this iteration as one in which a lingering connection was not idle.
+    mutating func postponeCut(of connection: ConnectionNumber) {
+        guard let place = lingering.firstIndex(where: { $0.connection == connection }) else {
+            return
+        }
+        lingering[place].idleAt = nil
+    }
+
     /// Cuts the lingering connections that have forwarded nothing for a whole iteration.
     @inline(never)
     mutating func cutIdle() {

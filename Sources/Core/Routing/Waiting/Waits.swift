@@ -118,7 +118,10 @@ extension Responder {
             !queue.pointee.isBehindCut(request.slot)
         else { return true }
         if request.isBackedUp, request.verb.hasDataBlock || request.isRepeat {
-            return queue.pointee.abandoned != .none
+            return queue.pointee.abandoned >= .backedUp
+        }
+        if command.kind == .backedUpRead, queue.pointee.abandoned >= .slowReads {
+            return now - command.waitStart >= Timing.hangUpWait
         }
         return queue.pointee.hasGivenUp && (command.write != nil || request.verb.hasDataBlock)
     }

@@ -69,7 +69,7 @@ struct ConnectionState: ~Copyable {
     /// True if the client closed its sending side during a stream.
     private var hasFinishedSending = false
     /// True if the client closed its sending side during a pause.
-    private var hasHungUp = false
+    private(set) var hasHungUp = false
     /// True while input is being read that was delayed by a stall or by a long wait for a buffer.
     var isBehindStall = false
     /// True from a long wait for a buffer until the waiting value is parsed.
@@ -149,7 +149,8 @@ extension ConnectionState {
         if isBlocked {
             let isWritable = events & (EPOLLOUT.rawValue | failure) != 0
             if output != nil { return isWritable ? .send : .receiveRest }
-            return isWritable ? .close : .watchPaused
+            // A client that has gone may have left writes, which are read after the pause.
+            return isWritable && isPeer ? .close : .watchPaused
         }
         if isStreaming { return .receiveInStream }
         // The client can no longer read its replies, and epoll would keep reporting the error.
@@ -157,12 +158,15 @@ extension ConnectionState {
         return events & (EPOLLIN.rawValue | failure) != 0 ? .receive : .ignore
     }
 
+    /// The interest in nothing; with 0, epoll would report a closed socket in every iteration.
+    static var noInterest: UInt32 { EPOLLONESHOT.rawValue }
+
     /// The events for epoll to watch.
     var interest: UInt32 {
         if output != nil {
             return EPOLLOUT.rawValue | (partial.retrieval == nil ? 0 : EPOLLIN.rawValue)
         }
-        if isPaused { return hasHungUp ? 0 : EPOLLRDHUP.rawValue }
+        if isPaused { return hasHungUp ? Self.noInterest : EPOLLRDHUP.rawValue }
         guard let stream else { return EPOLLIN.rawValue }
         if hasFinishedSending { return 0 }
         if stream.pointee.discardsInput { return EPOLLIN.rawValue }

@@ -147,7 +147,7 @@ extension LoopClients {
             // The client has stopped sending but may still read its pending replies.
             noteHangUp(connection, &router)
             connection.state.beginClosing()
-            setInterest(connection, 0)
+            setInterest(connection, ConnectionState.noInterest)
             return false
         }
         close(connection, reason: count < 0 ? .error : nil, &router)

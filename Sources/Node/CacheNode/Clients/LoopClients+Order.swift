@@ -86,6 +86,22 @@ extension LoopClients {
         }
     }
 
+    /// Postpones the cut of each lingering connection whose commands have not all been read.
+    @inline(never)
+    func postponeCuts(_ router: inout ClusterRouter) {
+        for number in router.lingeringConnections {
+            guard let connection = router.connection(number),
+                now.second &- connection.state.lastActiveSecond <= Self.lingerSeconds,
+                connection.state.isBusy || connection.state.partial.startSecond != 0
+                    || SocketProbe.hasBacklog(connection.pointee.descriptor)
+            else { continue }
+            router.postponeCut(of: number)
+        }
+    }
+
+    /// The seconds without input after which a lingering connection is cut in any case.
+    private static let lingerSeconds: UInt32 = 5
+
     // MARK: Waiting commands
 
     /// Records that a client has closed its sending side, which it may have done after a timeout.
@@ -104,11 +120,11 @@ extension LoopClients {
     mutating func watchPaused(
         _ connection: ConnectionPointer, _ events: UInt32, _ router: inout ClusterRouter
     ) {
-        guard events & EPOLLRDHUP.rawValue != 0 else {
+        guard events & (EPOLLRDHUP.rawValue | EPOLLHUP.rawValue | EPOLLERR.rawValue) != 0 else {
             return setInterest(connection, EPOLLRDHUP.rawValue)
         }
         connection.state.noteHangUp()
-        setInterest(connection, 0)
+        setInterest(connection, ConnectionState.noInterest)
         noteHangUp(connection, &router)
         // Keep waiting if the client sent more commands after the read.
         guard let queue = connection.pointee.routed, router.isPaused(queue, for: .fill),

@@ -63,6 +63,8 @@ extension LoopClients {
         switch result {
         case .failed:
             dropReplies()
+            // The commands of a client that has left during a pause are still read to their end.
+            if connection.state.hasHungUp && connection.state.stream == nil { return }
             close(connection, reason: .error, &router)
         case .sent(let count):
             counters.add(.bytesWritten, count)

@@ -101,7 +101,7 @@ extension LoopClients {
             // The client may have sent further `noreply` commands before it left. Keep them until
             // the stream ends. Only a one-shot watch stops epoll from repeating these events.
             if connection.state.stream?.pointee.isQuiet == true {
-                return setInterest(connection, EPOLLONESHOT.rawValue)
+                return setInterest(connection, ConnectionState.noInterest)
             }
             // The client is gone, but run its last command anyway, since it may release a lock.
             if connection.state.stream?.pointee.watchesClient == false

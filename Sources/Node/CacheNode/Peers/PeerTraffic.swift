@@ -71,6 +71,7 @@ struct PeerTraffic: ~Copyable {
     mutating func finishTurn(
         holdsFrames: Bool, _ clients: inout LoopClients, _ router: inout ClusterRouter
     ) {
+        if router.hasLingeringConnections { clients.postponeCuts(&router) }
         router.finishTurn(hasRoom: !clients.memory.isOverUnreadLimit)
         carryOut(&clients, &router)
         if !router.activeLinks.isEmpty { visitLinks(holdsFrames: holdsFrames, &clients, &router) }

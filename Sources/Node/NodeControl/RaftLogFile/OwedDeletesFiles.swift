@@ -20,11 +20,12 @@ package final class OwedDeletesFiles: Sendable {
         var files: [Int: (descriptor: Int32, length: Int)] = [:]
         /// The files of earlier processes.
         var inherited: [String] = []
-        /// The last error, until a whole file has been written again.
-        var failure: NodeError?
+        /// Each loop's last error, until its whole file has been written again.
+        var failures: [Int: NodeError] = [:]
     }
 
-    private let path: String
+    /// The directory.
+    let path: String
     /// The start of the names of this process's files.
     private let ownPrefix = "\(prefix).\(String(UInt64.random(in: 0 ... .max), radix: 16))."
     private let state = Mutex(State())
@@ -39,7 +40,9 @@ package final class OwedDeletesFiles: Sendable {
             $0.hasPrefix(Self.prefix) && !$0.hasPrefix(ownPrefix)
         }
         var deletes: [OwedDelete] = []
-        for name in names where !Self.decode(try directory.read(name) ?? [], into: &deletes) {
+        // An unfinished replacement has nothing that the file to be replaced lacks.
+        for name in names where !name.hasSuffix(LogDirectory.temporarySuffix) {
+            if Self.decode(try directory.read(name) ?? [], into: &deletes) { continue }
             logger.warning(
                 "the saved owed deletes are damaged; send flush_all to remove stale values")
         }
@@ -76,7 +79,7 @@ package final class OwedDeletesFiles: Sendable {
     /// Adds a delete to an event loop's file.
     package func append(_ delete: OwedDelete, loop: Int, _ logger: Logger) {
         let record = Self.encode([delete])
-        change(logger) { state throws(NodeError) in
+        change(loop: loop, logger) { state throws(NodeError) in
             let name = "\(path)/\(ownPrefix)\(loop)"
             let file = if let file = state.files[loop] { file } else { try open(name) }
             state.files[loop] = file
@@ -101,7 +104,7 @@ package final class OwedDeletesFiles: Sendable {
     ///
     /// Loop 0 has taken over the inherited deletes, so their files are removed with its own.
     package func replace(with deletes: [OwedDelete], loop: Int, _ logger: Logger) {
-        change(logger) { state throws(NodeError) in
+        change(loop: loop, logger) { state throws(NodeError) in
             if let file = state.files.removeValue(forKey: loop) { close(file.descriptor) }
             let directory = try LogDirectory(path: path, calls: .system)
             let name = "\(ownPrefix)\(loop)"
@@ -111,17 +114,19 @@ package final class OwedDeletesFiles: Sendable {
                 try directory.remove(name)
             }
             while loop == 0, let former = state.inherited.popLast() { try directory.remove(former) }
-            state.failure = nil
+            state.failures[loop] = nil
         }
     }
 
-    private func change(_ logger: Logger, _ body: (inout State) throws(NodeError) -> Void) {
+    private func change(
+        loop: Int, _ logger: Logger, _ body: (inout State) throws(NodeError) -> Void
+    ) {
         state.withLock { state in
             do throws(NodeError) { try body(&state) } catch {
-                if state.failure == nil {
+                if state.failures.isEmpty {
                     logger.warning("owed deletes will be lost if this process ends: \(error)")
                 }
-                state.failure = error
+                state.failures[loop] = error
             }
         }
     }
@@ -129,7 +134,7 @@ package final class OwedDeletesFiles: Sendable {
     /// Makes the files durable, or throws if they lack a delete.
     func synchronize() throws(NodeError) {
         let (descriptors, failure) = state.withLock {
-            ($0.files.values.map(\.descriptor), $0.failure)
+            ($0.files.values.map(\.descriptor), $0.failures.values.first)
         }
         for descriptor in descriptors where fdatasync(descriptor) != 0 {
             throw .logFileFailed(call: "fdatasync", path: path, code: errno)

@@ -56,7 +56,7 @@ extension ClusterShared {
         if let files = outages.files {
             do throws(NodeError) {
                 try files.synchronize()
-                fate = "the node sends them when it starts again"
+                fate = "the node sends them if it starts again and finds them in \(files.path)"
             } catch { fate = "they are lost: \(error)" }
         }
         logger.warning(
@@ -70,7 +70,7 @@ extension ClusterShared {
     ///
     /// The loop gets them before its first table, so no key is served without its owed delete.
     func inheritOwedDeletes(on node: any ControlledNode) throws(NodeError) {
-        if let files = outages.files { restart.bequeath(try files.load(node.logger)) }
+        if let files = outages.files { restart.addSaved(try files.load(node.logger)) }
         node.send(.inheritDeletes, loop: 0)
     }
 }

@@ -151,7 +151,7 @@ package final class ClusterShared: Sendable {
         ranges = RangeStatistics(loops: loops)
         samples = SharedSamples(loops: loops)
         outages = SharedOutages(
-            directory: configuration.guest?.stateDirectory ?? configuration.dataDirectory)
+            directory: configuration.guest?.owedDeletesDirectory ?? configuration.dataDirectory)
         self.configuration = configuration
         let keyring = try ClusterKeyring(file: configuration.keyFile)
         self.keyring = keyring

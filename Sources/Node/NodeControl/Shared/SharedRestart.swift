@@ -171,6 +171,9 @@ package final class SharedRestart: Sendable {
         isSuccessor.load(ordering: .acquiring) || !keepsItems.load(ordering: .acquiring)
     }
 
+    /// Adds the deletes from files, unless a predecessor has handed over its exact list.
+    func addSaved(_ saved: [OwedDelete]) { deletes.withLock { if $0.isEmpty { $0 = saved } } }
+
     /// Calls `body` with the inherited deletes, which no other event loop then gets.
     package func inherit(_ body: ([OwedDelete]) -> Void) {
         deletes.withLock { deletes in

@@ -19,6 +19,17 @@ public struct GuestSettings: Equatable, Sendable {
     /// The path of the guest's Unix socket, next to which it records that it runs.
     public var socketPath: String?
 
+    /// The directory for owed deletes: the state directory, or else one next to the socket.
+    ///
+    /// The socket may be in a public directory, so what another user has put there is not used.
+    public var owedDeletesDirectory: String? {
+        guard stateDirectory == nil, let socketPath else { return stateDirectory }
+        let path = socketPath + ".owed"
+        var status = stat()
+        guard lstat(path, &status) == 0 else { return errno == ENOENT ? path : nil }
+        return status.st_uid == geteuid() && status.st_mode & S_IFMT == S_IFDIR ? path : nil
+    }
+
     /// Creates the settings for a cluster without accounts or TLS.
     public init(servers: [NodeAddress]) { self.servers = servers }
 }
