@@ -11,7 +11,8 @@ extension ShardInstance {
         let meta = command.meta
         guard let item = findToDelete(command, key, hash, now) else {
             Self.answer(ReplyText.metaNotFound, command, line, key, &reply)
-            return .miss
+            // A miss would remove the hidden item, which other addresses still serve.
+            return sparesHiddenItem(meta, key, hash, now) ? CommandResult(.exists) : .miss
         }
         let old = store.attributes(of: item)
         guard !meta.has("C") || meta.compareCAS == old.cas, !isSpared(old, by: meta, now) else {
@@ -33,6 +34,16 @@ extension ShardInstance {
         if !meta.has("I") { counters.deleteHits &+= 1 }
         if !meta.isQuiet { Self.answer(ReplyText.metaHeader, command, line, key, &reply) }
         return CommandResult(.hit)
+    }
+
+    /// Returns true if an owed delete exempts an item that is hidden from its address.
+    private mutating func sparesHiddenItem(
+        _ meta: MetaArguments, _ key: RawSpan, _ hash: KeyHash, _ now: Moment
+    ) -> Bool {
+        guard now.writtenSince > 0,
+            let item = store.find(key, hash, Moment(now.clocks, notBefore: now.notBefore))
+        else { return false }
+        return isSpared(store.attributes(of: item), by: meta, now)
     }
 
     /// Returns true if the flags of an owed delete exempt an item.
