@@ -1,7 +1,9 @@
 """By default, an address that was down comes back empty for its own clients, and planned work costs nothing."""
 
 import os
+import shutil
 import signal
+import time
 from collections.abc import Iterator
 
 import pytest
@@ -110,3 +112,21 @@ def test_a_node_with_clients_hides_older_items_before_anything_is_learned(flags)
         assert missing(cluster.nodes[1], PRICES + SESSIONS) == PRICES
         assert missing(cluster.nodes[0], PRICES + SESSIONS) == []
         await_finding(cluster.nodes[0], LOSS, "n1 takes clients again: it hides older items")
+
+
+@pytest.mark.skipif("KILN_FORMER_BINARY" not in os.environ, reason="needs an executable of the previous release")
+def test_clients_that_wrote_during_an_upgrade_in_place_are_known_to_every_node(monkeypatch, tmp_path):
+    ours, installed = kiln_binary().resolve(), tmp_path / "kiln"
+    shutil.copy(os.environ["KILN_FORMER_BINARY"], installed)
+    monkeypatch.setenv("KILN_BINARY", str(installed))
+    with Cluster([1, 1, 1]) as cluster:
+        installed.unlink()
+        shutil.copy(ours, installed)
+        for number in (1, 0, 2):
+            cluster.nodes[number].verb("restart")
+            cluster.await_ring(3)
+            fill(cluster.nodes[1], PRICES)
+        time.sleep(1.5)  # The node reports its clients once a second.
+        cluster.restart(1)
+        cluster.await_ring(3)
+        assert missing(cluster.nodes[1], PRICES) == PRICES

@@ -58,7 +58,7 @@ import Testing
         routing: ClientRouting, hasClients: Bool
     ) throws {
         var (cluster, ring) = (TestNodes(), RingSettings(followMode: .observe))
-        ring.afterOutage = .auto
+        (cluster.settings.protocolVersion, ring.afterOutage) = (AddressBounds.guestVersion, .auto)
         try cluster.start("a", .found(ring))
         for name in ["b", "c"] { try cluster.start(name, seeds) }
         cluster.run(milliseconds: 2_000)

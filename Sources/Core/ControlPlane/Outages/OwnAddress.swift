@@ -35,6 +35,8 @@ struct OwnAddress: Sendable {
     ) -> Command? {
         guard now >= nextReport, !state.addresses.withClients.contains(process.id),
             let topology = state.topology, let member = Member(process),
+            // A node of 0.5.0 would skip the record, and still lack it after its upgrade in place.
+            topology.members.allSatisfy({ $0.protocolVersion >= AddressBounds.guestVersion }),
             // These clients must not be taken for those of the previous process.
             state.addresses.predecessors(of: member, in: topology).isEmpty
         else { return nil }

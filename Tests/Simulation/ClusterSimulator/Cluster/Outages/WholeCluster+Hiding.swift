@@ -45,6 +45,8 @@ extension WholeCluster {
         guard let leader else { return }
         // Clients that the cluster knows nothing about are protected too.
         let isLearned = pool.table?.followMode != .off && pool.random.chance(permille: 500)
+        let isUpgraded = nodes.allSatisfy { $0.protocolVersion >= AddressBounds.guestVersion }
+        guard isLearned || isUpgraded else { return }
         let routing = isLearned ? ClientRouting.byKey : .unknown
         try ask(.clientRouting(routing), at: leader)
         for index in nodes.indices where !isLearned { try step(.clientWrote, on: index) }
