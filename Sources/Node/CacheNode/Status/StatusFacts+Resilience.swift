@@ -99,7 +99,8 @@ extension StatusFacts {
         // Without the margin, the sum's rounding error could add a whole percent.
         let percent = Int((worstLoss.share * 100 - 1e-6).rounded(.up))
         let setting = topology.ring.afterOutage
-        if setting == .auto, problems.hidesAfterOutage, !topology.placement.clientsChooseNode {
+        let hides = worstLoss.names.contains(where: problems.hidingAfterOutage.contains)
+        if setting == .auto, hides, !topology.placement.clientsChooseNode {
             notes.insert("When it returns, its address also hides all older values.", at: 0)
         }
         let cause =

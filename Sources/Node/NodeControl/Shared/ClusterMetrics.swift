@@ -84,8 +84,8 @@ package struct Problems: Sendable {
     package var staleRisk: StaleRisk?
     /// The latest event by which `after-outage` has hidden or discarded items.
     package var lastLoss: (text: String, unixSeconds: Int64)?
-    /// True if the address of some member hides older values after an outage.
-    package var hidesAfterOutage = false
+    /// The members whose addresses hide older values after an outage.
+    package var hidingAfterOutage: [String] = []
     /// The running members of an older release than the newest among them.
     package var outdated: [String] = []
     /// The running members that own no keys because they were lost repeatedly.
@@ -105,8 +105,8 @@ extension Problems {
         let outages = control.instance.topology.map { OutageProtection($0, control) }
         (unprotectedKeys, staleRisk) = (outages?.warning, outages?.risk)
         let book = control.instance.state.addresses
-        hidesAfterOutage =
-            control.instance.topology?.members.contains { book.dropsWrites(at: $0.id) } ?? false
+        let members = control.instance.topology?.members ?? []
+        hidingAfterOutage = members.filter { book.dropsWrites(at: $0.id) }.map(\.name)
         // Other events soon displace this one from the log.
         guard let event = control.events.events.last(where: AfterOutageText.isLoss) else { return }
         lastLoss = (event.text, event.unixSeconds)
