@@ -20,7 +20,7 @@ public enum Command: Equatable, Sendable {
     case newEpoch
     /// Starts a new epoch with these member IP addresses, for auto-discovery clients.
     case tell([ReportedAddress])
-    /// Starts a new epoch in which soft answers are switched on or off.
+    /// Starts a new epoch with another ``RingSettings/answersSoftly``; only 0.5.0 proposes it.
     case answer(softly: Bool)
     /// Starts a new epoch in which the fast failover is switched on or off.
     case failOver(fast: Bool)

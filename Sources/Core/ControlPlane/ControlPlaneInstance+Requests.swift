@@ -26,7 +26,6 @@ extension ControlPlaneInstance {
         case .flushPrefix(let prefix):
             return flush(prefix, ticket, at: now, &effects)
         case .newEpoch: command = .newEpoch
-        case .answer(let softly): command = .answer(softly: softly)
         case .failOver(let isFast): command = .failOver(fast: isFast)
         case .followMode(let mode):
             guard mode == .off || topology.placement.mayFollow else { return refuse(.notFollowing) }

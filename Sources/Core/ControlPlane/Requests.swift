@@ -16,8 +16,6 @@ public enum Request: Equatable, Sendable {
     case split(ArcMark)
     /// Start a new epoch, because this node is running out of item versions.
     case newEpoch
-    /// Switch soft answers on or off.
-    case answer(softly: Bool)
     /// Switch the fast failover on or off.
     case failOver(fast: Bool)
     /// Choose whether the cluster follows its clients.

@@ -33,10 +33,7 @@ public struct RingSettings: Hashable, Sendable {
     ///
     /// The values may be stale. Writes are refused either way.
     public var servesStale: Bool
-    /// True if a write gets an answer such as `NOT_STORED`, and not an error, while its key has no
-    /// owner.
-    ///
-    /// Operators can change this later. It is false in clusters that an older release created.
+    /// The `outage-answers` of the cluster's nodes that run 0.5.0; no other node reads it.
     public var answersSoftly: Bool
     /// The setting for following the clients; nil in clusters that an older release created.
     public var followMode: FollowMode?
