@@ -87,7 +87,8 @@ extension NearStation {
         _ header: PeerFrame, _ text: [UInt8], of peer: inout RoutedConnection,
         into reply: inout ReplyBuffer
     ) -> Execution? {
-        let wire = WireCommand(text: text)
+        let wire = WireCommand(
+            text: text, parser: RequestParser(limits: WireCommand.limits).forNodes)
         let key = Array(text.drop { $0 != 32 }.dropFirst().prefix { $0 > 32 })
         router.beginRequest(
             header.identifier, of: nil, deadline: header.deadline,
