@@ -207,6 +207,23 @@ def test_a_client_that_leaves_while_it_waits_loses_no_delete_and_holds_no_socket
     assert found(member, keys) == []
 
 
+def test_a_value_that_waited_behind_a_departed_client_s_command_replaces_no_newer_one(cluster, near):
+    member = cluster.nodes[0]
+    with cut_off(cluster, near):
+        with near.connect() as client:
+            client.send(b"set session:overtaken 0 0 1 noreply\r\n1\r\n")
+            time.sleep(0.02)
+            client.send(b"set overtaken 0 0 3 noreply\r\nold\r\n")
+        time.sleep(0.5)
+        with member.connect() as client:
+            assert client.set(b"overtaken", b"new") == b"STORED"
+    with near.connect() as observer:
+        wait_until(lambda: observer.statistics()["curr_connections"] == "1", "the connection is closed", 30)
+    await_delivery(near)
+    with member.connect() as client:
+        assert client.get(b"overtaken") in (b"new", None)
+
+
 @pytest.mark.parametrize(
     "between",
     [b"ms behind 900000 q\r\n%b\r\n" % bytes(900_000), b"stats cluster\r\n", b"mn\r\n" * 5000],

@@ -153,6 +153,11 @@ extension ClusterRouter {
     /// True if there are ``lingeringConnections``.
     public var hasLingeringConnections: Bool { !responder.replies.lingering.isEmpty }
 
+    /// Returns true if none of a connection's requests awaits its reply.
+    public func isDrained(_ connection: ConnectionNumber) -> Bool {
+        responder.replies.connections.find(connection)?.pointee.isDrained ?? true
+    }
+
     /// Keeps a lingering connection for another iteration, because it has unread commands.
     public mutating func postponeCut(of connection: ConnectionNumber) {
         responder.replies.postponeCut(of: connection)

@@ -88,7 +88,7 @@ extension LoopClients {
 
     /// Postpones the cut of each lingering connection whose commands have not all been read.
     @inline(never)
-    func postponeCuts(_ router: inout ClusterRouter) {
+    mutating func postponeCuts(_ router: inout ClusterRouter) {
         for number in router.lingeringConnections {
             guard let connection = router.connection(number),
                 now.second &- connection.state.lastActiveSecond <= Self.lingerSeconds,
@@ -96,6 +96,7 @@ extension LoopClients {
                     || SocketProbe.hasBacklog(connection.pointee.descriptor)
             else { continue }
             router.postponeCut(of: number)
+            if router.isDrained(number) { runDiscardedStream(connection, &router) }
         }
     }
 
@@ -136,6 +137,8 @@ extension LoopClients {
 
     /// Unpauses a connection and schedules its buffered commands for the next iteration.
     mutating func resumeReads(_ connection: ConnectionPointer, _ router: inout ClusterRouter) {
+        // The writes of a client that left early in a long pause may have been overtaken.
+        if connection.state.hasHungUp { noteHangUp(connection, &router) }
         connection.state.resume(at: now.second)
         proceed(connection, &router)
     }

@@ -67,6 +67,16 @@ extension LoopClients {
         }
     }
 
+    /// Continues the stream of a lingering connection, so that the commands behind it are read.
+    mutating func runDiscardedStream(_ connection: ConnectionPointer, _ router: inout ClusterRouter)
+    {
+        // A region is sent straight to the socket, where it would pass for a sign of success.
+        guard let stream = connection.state.stream, !(stream.pointee is RegionStream),
+            !connection.state.isBlocked
+        else { return }
+        run(connection, &router)
+    }
+
     private mutating func run(_ connection: ConnectionPointer, _ router: inout ClusterRouter) {
         assignReplyBuffer(for: connection, &router)
         let step = connection.state.stream?.pointee.produce(shared, at: now, into: &reply.bytes)
