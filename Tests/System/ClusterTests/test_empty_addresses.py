@@ -10,6 +10,7 @@ import pytest
 
 from blackbox.cluster import Cluster
 from blackbox.recommended import RecommendedCluster
+from blackbox.restarting import restart
 from blackbox.servers import kiln_binary
 from blackbox.status import await_finding, findings
 from blackbox.waiting import wait_until
@@ -123,7 +124,7 @@ def test_clients_that_wrote_during_an_upgrade_in_place_are_known_to_every_node(m
         installed.unlink()
         shutil.copy(ours, installed)
         for number in (1, 0, 2):
-            cluster.nodes[number].verb("restart")
+            restart(cluster.nodes[number])
             cluster.await_ring(3)
             fill(cluster.nodes[1], PRICES)
         time.sleep(1.5)  # The node reports its clients once a second.

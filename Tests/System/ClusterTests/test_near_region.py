@@ -264,6 +264,9 @@ def test_a_new_life_has_a_new_region(tmp_path: Path) -> None:
         with cluster.client() as again:
             fresh = again.region()
             assert fresh.word(C["AT_LIFE"]) > life
+            # After its crash, the near node hides what was written before its start.
+            assert fresh.get("kept") is None
+            cluster.write("kept", b"new")
             await_copy(again, fresh, "kept", b"new")
             cluster.write("kept", b"newer")
             assert region.get("kept") is None
