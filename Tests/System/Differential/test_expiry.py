@@ -90,7 +90,8 @@ def test_delayed_flush(route: Route, start_server) -> None:
         wait_until(flushed, "the flush", 6)
         assert time.monotonic() - began >= 0.9 and seen - began <= 3.2
         assert connection.get(b"between") is None
-        assert other.get(b"before") is None
+        # Nothing acknowledges a delayed flush, so it may reach a second near node a moment later.
+        wait_until(lambda: other.get(b"before") is None, "the flush at the other node", 1)
 
         def stays() -> bool:  # memcached flushes what is stored within the second of the flush, too.
             connection.set(b"after", b"1")
