@@ -34,7 +34,8 @@ extension NearWorld {
     private mutating func note(_ execution: Execution, of text: [UInt8], at index: Int) {
         guard let write = NearWrite(text) else { return }
         if execution.hasRun {
-            note(write)
+            // An owed delete that spares a later item has written nothing.
+            if execution.result.outcome != .exists { note(write) }
         } else if case .deferred(let ticket) = execution {
             world.coverage.add(.commandsQueued)
             waiting[index][ticket] = write
@@ -164,7 +165,7 @@ extension NearWorld {
             guard let write = waiting[index].removeValue(forKey: execution.ticket) else {
                 throw Finding("what waits is known", "nobody knows command \(execution.ticket)")
             }
-            note(write)
+            if !execution.reply.starts(with: "EX".utf8) { note(write) }
         }
         // No client waits for the replies of deferred writes.
         for (receiver, isAnswer, frame) in frames where !isAnswer {
