@@ -80,7 +80,9 @@ struct DeliveryQueue {
         return nextNumber
     }
 
-    /// Ends a delete in flight, and returns its key and owner. One that has failed is sent again.
+    /// Ends a delete in flight, and returns its key and owner.
+    ///
+    /// One that has failed is sent again.
     mutating func end(_ number: Int, hasFailed: Bool, at now: Instant) -> (KeyHash, NodeID)? {
         guard let (key, owner, lane, epoch) = sent.removeValue(forKey: number) else { return nil }
         switch (epoch == self.epoch, hasFailed) {

@@ -39,7 +39,7 @@ struct OwedDeletes {
         var isOutdated = false
         /// True if a client may be waiting for the delete.
         var isAwaited = false
-        /// True after a second write. The file then has no time for it, and needs no more records.
+        /// True after a second write, when the file has no time for it and needs no more records.
         var isRepeated = false
     }
 
