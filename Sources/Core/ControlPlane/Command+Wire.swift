@@ -58,7 +58,11 @@ extension Command {
         case .followMode(let mode):
             writer.message(field: 4) { _ in }
             writer.presentVarint(UInt64(mode.rawValue), field: 17)
-        // Older releases cannot decode the next three and stop, because they would lose items.
+        // 0.5.0 sees a `backUp`, which gives the same table.
+        case .backUpSessions(let added, let removed):
+            writer.part(BackupChange(added: added, removed: removed, isAutomatic: true), field: 36)
+        // Older releases cannot decode the next four and stop, because they would lose items.
+        case .resumeBackups(let node): writer.presentFixed64(node.value, field: 44)
         case .backupRoles(let leaving): writer.part(NodeList(nodes: leaving), field: 40)
         case .backUp(let added, let removed):
             writer.part(BackupChange(added: added, removed: removed), field: 36)
@@ -150,6 +154,7 @@ extension Command {
             case 41: answer = .failOver(fast: try reader.bool(field))
             case 42: answer = .listWitnesses((try reader.part(field) as NodeList).nodes)
             case 43: command = .switchQuickly(try reader.fixed64(field))
+            case 44: command = .resumeBackups(on: NodeID(try reader.fixed64(field)))
             case 50: command = .pin(try reader.part(field))
             case 51: command = .unpin(try reader.bytes(field, limit: Pin.keyBytes))
             case 55:
@@ -215,13 +220,19 @@ private struct BackupChange: ProtobufMessage {
     static var blank: BackupChange { BackupChange(added: [], removed: []) }
 
     var added, removed: [[UInt8]]
+    var isAutomatic = false
 
     mutating func visit(_ fields: inout ProtobufFields) throws(ProtobufError) {
         try fields.bytes(1, &added, limit: BackupList.limit, length: BackupList.prefixLimit)
         try fields.bytes(2, &removed, limit: BackupList.limit, length: BackupList.prefixLimit)
+        try fields.bool(3, &isAutomatic)
     }
 
-    var command: Command { .backUp(adding: added, removing: removed) }
+    var command: Command {
+        isAutomatic
+            ? .backUpSessions(adding: added, removing: removed)
+            : .backUp(adding: added, removing: removed)
+    }
 }
 
 private struct NodeList: ProtobufMessage {

@@ -52,6 +52,10 @@ public enum Command: Equatable, Sendable {
     case directClients(at: NodeID)
     /// Changes the prefixes of the keys that are backed up.
     case backUp(adding: [[UInt8]], removing: [[UInt8]])
+    /// The same for prefixes that a node has found to be those of sessions, or no longer in use.
+    case backUpSessions(adding: [[UInt8]], removing: [[UInt8]])
+    /// Lets the admission of a node that has stalled resume its backup roles.
+    case resumeBackups(on: NodeID)
     /// Records that an owner's backup is complete, or gives the owner another backup node.
     case backup(BackupReport, of: NodeID)
     /// Gives the table backup roles, and takes them from the members that give up their keys.

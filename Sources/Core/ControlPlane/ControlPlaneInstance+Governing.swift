@@ -169,6 +169,12 @@ extension ControlPlaneInstance {
             guard mayArrive(known, at: now), !waitsForVote(known, topology, at: now) else {
                 continue
             }
+            switch admission(of: known, topology, at: now) {
+            case .admit: break
+            case .admitEmpty: member.heirOf = 0
+            case .wait, .replace: continue
+            }
+            if topology.mayResumeBackups(on: member) { return .resumeBackups(on: member.id) }
             // Proposing a refused member over and over would starve all other changes.
             guard leaderState?.refused.contains(member) != true else { continue }
             let isFounder = founding?.givesShareAtOnce(to: member.id, at: now) ?? false

@@ -40,6 +40,7 @@ extension ControlPlaneInstance {
             willVote: hasDisk && identity.isVoteVoid, restampedEpoch: handOffs.restampedEpoch)
         restart.report(in: &request, at: now)
         request.testimony = failover.testimony
+        (request.passedProbe, request.loading) = (disk.passedProbe, loading)
         guard leader != id else { return receive(request, from: id, at: now, &effects) }
         send(.leaseRequest(request), to: leader, &effects)
     }
@@ -90,6 +91,9 @@ extension ControlPlaneInstance {
         guard response.bootID == identity.bootID, response.clock <= now.nanoseconds else { return }
         guard restart.stage != .stopped else { return }
         restart.note(response, from: raft.leader)
+        if hasDisk, raft.role != .leader, disk.beginProbe(answering: response.diskQuestion) {
+            effects.append(.probeDisk)
+        }
         if response.isNoVoter {
             confirmDemotion(asOf: response.clock)
             hasNoVote(asOf: response.commitIndex)
@@ -241,7 +245,7 @@ extension ControlPlaneInstance {
             sweptFlush: leaderState?.sweptFlush(state.flushes.newest, of: topology) ?? 0,
             latestFlush: state.flushes.newest,
             isRestartNoted: request.restart == .preparing && !isGoverning
-                && areFlushesQuick(topology, at: now))
+                && areFlushesQuick(topology, at: now), diskQuestion: diskQuestion(at: now))
         guard asker != id else { return receive(response, at: now, &effects) }
         send(.leaseResponse(response), to: asker, &effects)
     }

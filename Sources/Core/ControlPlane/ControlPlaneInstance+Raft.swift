@@ -13,8 +13,13 @@ extension ControlPlaneInstance {
         case .propose(_, let ticket) where decidesNothing,
             .promoteTwo(_, _, let ticket) where decidesNothing:
             return proposalAnswered(ticket, .rejected(.busy), at: now, &effects)
+        // A candidate must not lead before its own vote is on disk. It then asks again.
+        case .received(let message, _) where disk.isVotePending:
+            if case .voteResponse = message.body { return }
         default: break
         }
+        let isDiskIdle = hasDisk && writesInFlight == 0 && queue.isEmpty
+        let term = raft.term
         var raftEffects: [RaftInstance.Effect] = []
         raft.step(input, at: now, effects: &raftEffects)
         var confirmed: [RaftInstance.Effect] = []
@@ -22,6 +27,12 @@ extension ControlPlaneInstance {
             switch effect {
             case .sendAtOnce(let message, let peer):
                 if !shouldFallSilent(at: now) { sendRaft(message, to: peer, &effects) }
+            case .send(let message, let peer) where isDiskIdle && raft.term > term:
+                if case .voteRequest = message.body {
+                    disk.isVotePending = true
+                    sendRaft(message, to: peer, &effects)
+                }
+                queue.append(effect)
             case .readReady(let ticket, let index)
             where writesInFlight > 0 && mayAnswer(ticket, asOf: index):
                 confirmed.append(effect)
@@ -44,26 +55,6 @@ extension ControlPlaneInstance {
             && raft.term(at: appliedIndex) == raft.term
     }
 
-    /// Returns true if this leader should stop sending messages, because its disk is stalled and
-    /// another voter could take over.
-    ///
-    /// A recently elected leader keeps sending. Its disk was fast enough to win the election, so
-    /// the other disks may be just as slow. Granting leases needs a leader but no disk writes.
-    private func shouldFallSilent(at now: Instant) -> Bool {
-        let patience: Duration = .milliseconds(settings.diskStallMilliseconds)
-        let trial: Duration = .milliseconds(settings.diskTrialMilliseconds)
-        // A leader that has not yet persisted its election gets no grace period.
-        let began = leaderState?.beganAt.advanced(by: trial) ?? writeBegan
-        guard writesInFlight > 0, raft.role == .leader, now >= began,
-            now >= writeBegan.advanced(by: patience)
-        else { return false }
-        let heirs = raft.configuration.voters.filter { voter in
-            voter != id && swim.member(voter)?.status == .alive
-                && leaderState?.entry(voter)?.mayVote != false
-        }
-        return raft.configuration.isQuorum(heirs)
-    }
-
     /// Carries out queued effects in order, stopping at the first one that must wait for the disk.
     mutating func drain(at now: Instant, _ effects: inout [Effect]) {
         guard !isCarryingOutEffects else { return }
@@ -82,6 +73,7 @@ extension ControlPlaneInstance {
             queue.removeFirst(ready.count)
             for effect in ready { carryOut(effect, at: now, &effects) }
         }
+        while let entries = takeStoredEntries() { carryOut(.apply(entries), at: now, &effects) }
         isCarryingOutEffects = false
         trustLogIfCaughtUp(at: now, &effects)
     }
@@ -123,10 +115,11 @@ extension ControlPlaneInstance {
         persistedIndex = writtenIndex
         noteWriteForTrust(at: now)
         let lateness: Duration = .milliseconds(settings.leaseMilliseconds / 4)
-        if now >= writeBegan.advanced(by: lateness) { appliesLate = true }
+        if now >= disk.writeBegan.advanced(by: lateness) { disk.appliesLate = true }
+        disk.endWrite(at: now)
         announceFounding(at: now, &effects)
         drain(at: now, &effects)
-        if writesInFlight == 0 { appliesLate = false }
+        if writesInFlight == 0 { disk.appliesLate = false }
     }
 
     private mutating func carryOut(
@@ -136,7 +129,7 @@ extension ControlPlaneInstance {
         case .persist(let persistence):
             guard hasDisk else { return }
             writesInFlight += 1
-            writeBegan = now
+            disk.writeBegan = now
             writtenIndex = persistence.lastIndex(after: writtenIndex)
             effects.append(.persist(persistence))
         case .send(let message, let peer), .sendAtOnce(let message, let peer):

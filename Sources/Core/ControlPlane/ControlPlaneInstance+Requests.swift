@@ -37,6 +37,8 @@ extension ControlPlaneInstance {
         case .clientRouting(let routing): command = .clientRouting(routing)
         case .backUp(let added, let removed):
             command = .backUp(adding: added, removing: removed)
+        case .backUpSessions(let added, let removed):
+            command = .backUpSessions(adding: added, removing: removed)
         case .retire: command = .retire(id)
         case .split(let mark): command = .split(mark)
         case .replicate(let mark, let replicas): command = .replicate(mark, replicas)

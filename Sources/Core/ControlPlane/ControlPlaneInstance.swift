@@ -28,6 +28,8 @@ public struct ControlPlaneInstance: Sendable {
         case received(Message, from: SWIMInstance.Address)
         /// The oldest outstanding ``Effect/persist(_:)`` has reached the disk.
         case persisted
+        /// A trial write, such as that of ``Effect/probeDisk``, has taken this long.
+        case diskProbed(Duration)
         /// The disk is full; continue without a vote.
         case diskFailed
         /// All event loops use this epoch's routing table and issue item versions in this epoch,
@@ -40,6 +42,8 @@ public struct ControlPlaneInstance: Sendable {
         case serving(Bool)
         /// The shards have removed the items of all prefix flushes up to this number.
         case flushesSwept(through: UInt64)
+        /// The state of the backed-up items that this process has inherited.
+        case loading(ItemLoading)
         /// The bytes that this node stores.
         case stored(bytes: Int)
         /// The IP address of the name that this node advertises to clients.
@@ -74,6 +78,8 @@ public struct ControlPlaneInstance: Sendable {
         /// Write this durably, then report ``Input/persisted``; no write is retried after a
         /// failure.
         case persist(RaftInstance.Persistence)
+        /// Sync a trial write, then report ``Input/diskProbed(_:)``.
+        case probeDisk
         /// Store the identity for the next start; the write is not acknowledged.
         case remember(Identity)
         /// Send a datagram, which may be lost.
@@ -131,12 +137,9 @@ public struct ControlPlaneInstance: Sendable {
     var queue: [RaftInstance.Effect] = []
     /// The number of disk writes in flight.
     var writesInFlight = 0
-    /// The start time of the latest disk write.
-    var writeBegan = Instant(nanoseconds: .min / 2)
+    var disk = DiskSpeed()
     /// The last log index submitted to the disk, and the last one confirmed.
     var (writtenIndex, persistedIndex): (UInt64, UInt64)
-    /// True while applying entries that were delayed by a slow disk and may be out of date.
-    var appliesLate = false
     /// True while ``drain(at:_:)`` runs, so that an effect cannot start it again.
     var isCarryingOutEffects = false
     /// The steps by which this server loses and regains its vote with its disk.
@@ -179,6 +182,8 @@ public struct ControlPlaneInstance: Sendable {
     var leaving: Leaving?
     var ownAddress = OwnAddress()
     var restart: OwnRestart
+    /// The state of the backed-up items that this process has inherited.
+    public internal(set) var loading = ItemLoading.complete
     /// Recently removed members, with their boot IDs and the reasons.
     var removedMembers: [(id: NodeID, bootID: UInt64, departure: Departure)] = []
     /// Members removed by `kiln forget`.
@@ -279,11 +284,13 @@ public struct ControlPlaneInstance: Sendable {
             guard foundingSteps.unannounced == nil || message.isOfNoCluster else { return }
             receive(message, from: address, at: now, &effects)
         case .persisted: persisted(at: now, &effects)
+        case .diskProbed(let duration): if disk.endProbe(after: duration, at: now) { askAt = now }
         case .diskFailed: giveUpVote(at: now, &effects)
         case .installed(let epoch, let flush): installed(epoch, flush, at: now, &effects)
         case .linkClosed(let id): stepSWIM(.linkClosed(id), at: now, &effects)
         case .serving(let isServing): stepSWIM(.serving(isServing), at: now, &effects)
         case .flushesSwept(let epoch): flushesSwept(through: epoch)
+        case .loading(let state): if exchange(&loading, with: state) != state { askAt = now }
         case .stored(let bytes):
             stepSWIM(.storedChanged(RebalancingCost.units(of: bytes)), at: now, &effects)
         case .resolved(let address): tell(address, at: now, &effects)
@@ -309,9 +316,12 @@ public struct ControlPlaneInstance: Sendable {
 
     private mutating func tick(at now: Instant, _ effects: inout [Effect]) {
         stepSWIM(.tick, at: now, &effects)
-        // Do not tick a follower while its disk is busy, because a tick could start an election.
-        let isBusy = raft.role != .leader && writesInFlight > 0
-        if !identity.isVoteVoid { stepRaft(isBusy ? .busy : .tick, at: now, &effects) }
+        if !identity.isVoteVoid {
+            stepRaft(awaitsDisks(at: now) ? .busy : .tick, at: now, &effects)
+        }
+        if hasDisk, writesInFlight == 0, disk.beginProbeIfDue(at: now) {
+            effects.append(.probeDisk)
+        }
         foundIfExpected(at: now, &effects)
         askWitnessesIfDue(at: now, &effects)
         testify(at: now)

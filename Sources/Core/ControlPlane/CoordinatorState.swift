@@ -24,6 +24,8 @@ public struct CoordinatorState: Equatable, Sendable {
     public private(set) var addresses = AddressBook()
     /// The backups that are complete.
     public private(set) var backups = BackupProgress()
+    /// The prefixes that the cluster has backed up by itself, and those that it must not.
+    public private(set) var automaticBackups = AutomaticBackups()
 
     /// Creates the empty state of a node without a cluster.
     public init() {}
@@ -42,7 +44,10 @@ public struct CoordinatorState: Equatable, Sendable {
     public mutating func apply(_ command: Command) -> Outcome {
         guard let topology else { return .unchanged(.noCluster) }
         if let outcome = applyBesideTable(command, topology.epoch) { return outcome }
-        defer { retireIfForgotten(command) }
+        defer {
+            retireIfForgotten(command)
+            automaticBackups.note(command, from: topology, to: self.topology ?? topology)
+        }
         do throws(PlacementError) {
             guard let next = try topology.after(command, backups)?.reviewingBackups(after: topology)
             else {
@@ -107,7 +112,9 @@ public struct CoordinatorState: Equatable, Sendable {
             addresses.routing = routing
         case .retire(let node): addresses.retire(node)
         case .directClients(let node): addresses.recordClients(at: node)
-        case .backUp where topology?.mayChangeBackupList == false: reason = .switching
+        case .backUp where topology?.mayChangeBackupList == false,
+            .backUpSessions where topology?.mayChangeBackupList == false:
+            reason = .switching
         case .backup(let report, let owner)
         where report.status == .counted
             || report.status == .complete && topology?.hasBackupRoles == false:
@@ -161,7 +168,11 @@ extension Topology {
         case .discardAll(let member, _):
             return try AddressKeys(of: member, in: self).discarding(.forget, mayReturn: false)
         case .raiseGuestLimit: return try raisingGuestLimit()
-        case .backUp(let added, let removed): return try backingUp(adding: added, removing: removed)
+        case .backUp(let added, let removed), .backUpSessions(let added, let removed):
+            return try backingUp(adding: added, removing: removed)
+        case .resumeBackups(let node): return try resumingBackups(on: node)
+        case .backup(let report, let owner) where report.status == .resumed:
+            return try restoringRoles(report.id, of: owner)
         case .backup(let report, let owner) where report.status == .complete:
             return try completingBackup(report.id, of: owner)
         case .backup(let report, let owner):
@@ -207,6 +218,8 @@ extension CoordinatorState {
         for entry in backups.entries { writer.part(entry, field: 36) }
         for node in addresses.failed { writer.presentFixed64(node.value, field: 37) }
         for node in addresses.withClients { writer.presentFixed64(node.value, field: 38) }
+        for prefix in automaticBackups.prefixes { writer.presentBytes(prefix, field: 39) }
+        for prefix in automaticBackups.declined { writer.presentBytes(prefix, field: 40) }
         for pin in pins.pins { writer.part(pin, field: 50) }
         for change in operatorOverrides.changes {
             writer.part(WrittenOverride(change), field: 55)
@@ -245,6 +258,10 @@ extension CoordinatorState {
                     backups.entries.append(try reader.part(field))
                 case 37: addresses.recordFailure(of: NodeID(try reader.fixed64(field)))
                 case 38: addresses.recordClients(at: NodeID(try reader.fixed64(field)))
+                case 39:
+                    automaticBackups.add(try reader.bytes(field, limit: BackupList.prefixLimit))
+                case 40:
+                    automaticBackups.decline(try reader.bytes(field, limit: BackupList.prefixLimit))
                 // Invalid pins and overrides are dropped.
                 case 50: _ = pins.set(try reader.part(field))
                 case 55:

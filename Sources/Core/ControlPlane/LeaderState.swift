@@ -34,6 +34,10 @@ struct LeaderState: Sendable {
         var hasDisk: Bool
         /// The epoch of the latest renewal that this process has completed.
         var restampedEpoch: UInt64
+        /// The latest question after which the node's disk was quick.
+        var passedProbe: UInt64
+        /// The state of the backed-up items that this process has inherited.
+        var loading: ItemLoading
     }
 
     /// The time by which all leases of earlier leaders have expired.
@@ -163,6 +167,8 @@ struct LeaderState: Sendable {
                     entries[position].knownFlush, request.knownFlush)
             }
             entries[position].mayVote = request.mayVote
+            entries[position].passedProbe = request.passedProbe
+            entries[position].loading = request.loading
             entries[position].hasDisk = request.mayVote || request.willVote
             entries[position].sweptFlush = max(entries[position].sweptFlush, request.sweptFlush)
             entries[position].restampedEpoch = max(
@@ -177,7 +183,8 @@ struct LeaderState: Sendable {
             installedEpoch: counts ? request.installedEpoch : 0, mayVote: request.mayVote,
             mayVoteSince: now, lastHeard: now, knownFlush: counts ? request.knownFlush : 0,
             sweptFlush: request.sweptFlush, lastGranted: beganAt,
-            hasDisk: request.mayVote || request.willVote, restampedEpoch: request.restampedEpoch)
+            hasDisk: request.mayVote || request.willVote, restampedEpoch: request.restampedEpoch,
+            passedProbe: request.passedProbe, loading: request.loading)
         entries.insert(entry, at: next)
         assert(
             zip(entries, entries.dropFirst()).allSatisfy { $0.id < $1.id },
@@ -260,10 +267,11 @@ struct LeaderState: Sendable {
     /// Returns the time at which a member was last granted a lease, or could first have asked this
     /// leader for one.
     func leaseless(since id: NodeID) -> Instant {
-        let granted = entry(id)?.lastGranted ?? beganAt
-        let arrived = arrivals.first { $0.id == id }?.at ?? beganAt
-        return max(granted, arrived)
+        max(entry(id)?.lastGranted ?? beganAt, arrival(of: id))
     }
+
+    /// Returns the time at which a member was admitted, or else that of the election.
+    func arrival(of id: NodeID) -> Instant { arrivals.first { $0.id == id }?.at ?? beganAt }
 
     /// Returns the expiry of a node's last lease, for any of its processes.
     func end(of id: NodeID) -> Instant {

@@ -94,6 +94,8 @@ extension LeaseRequest: ProtobufMessage {
         try fields.code(40, &restart)
         try fields.varint(41, &predecessor)
         try fields.part(42, &testimony)
+        try fields.fixed64(43, &passedProbe)
+        try fields.code(44, &loading)
     }
 }
 
@@ -123,6 +125,7 @@ extension LeaseResponse: ProtobufMessage {
         try fields.varint(9, &sweptFlush)
         try fields.varint(10, &latestFlush)
         try fields.bool(40, &isRestartNoted)
+        try fields.fixed64(41, &diskQuestion)
     }
 }
 

@@ -115,6 +115,10 @@ public struct LeaseRequest: Equatable, Sendable {
     public var predecessor: UInt64 = 0
     /// The node's findings as a witness, if it has any.
     package var testimony: Testimony?
+    /// The latest ``LeaseResponse/diskQuestion`` after which the node's disk was quick.
+    public var passedProbe: UInt64 = 0
+    /// The state of the backed-up items that the process has inherited.
+    public var loading = ItemLoading.complete
 }
 
 /// The leader's answer to a request for a lease.
@@ -142,6 +146,8 @@ public struct LeaseResponse: Equatable, Sendable {
     public var latestFlush: UInt64 = 0
     /// True if the leader knows that the node will restart, and is proposing no hand-off for it.
     public var isRestartNoted = false
+    /// Identifies a stalled write of the leader, for which the node must probe its disk; else 0.
+    public var diskQuestion: UInt64 = 0
 }
 
 /// An owner's report of its ranges' item counts and suggested split keys.

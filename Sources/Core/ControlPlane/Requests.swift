@@ -29,6 +29,8 @@ public enum Request: Equatable, Sendable {
     case clientRouting(ClientRouting)
     /// Change the prefixes of the keys that are backed up.
     case backUp(adding: [[UInt8]], removing: [[UInt8]])
+    /// The same for the prefixes that a ``SessionWatch`` has chosen.
+    case backUpSessions(adding: [[UInt8]], removing: [[UInt8]])
     /// Record that an operator is removing this node for good.
     case retire
     /// Set the replicas of one of this node's arcs; an empty list removes them.

@@ -41,11 +41,6 @@ public struct ControlPlaneSettings: Equatable, Sendable {
     ///
     /// Becoming a voter takes about 0.2 s unless a disk is slow.
     public var thirdVoterMilliseconds = 2_000
-    /// Milliseconds that a leader's disk may stall before another server should take over.
-    public var diskStallMilliseconds = 1_000
-    /// The time for which a new leader keeps leading despite a slow disk, because another
-    /// election would also need disk writes.
-    public var diskTrialMilliseconds = 15_000
     /// Milliseconds between the leader's checks for needed changes while the cluster is idle.
     public var lookMilliseconds = 100
     /// True if arcs move with their items by hand-off; otherwise new members take over empty

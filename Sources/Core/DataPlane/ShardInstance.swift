@@ -386,7 +386,7 @@ extension ShardInstance {
     @inline(never)
     private mutating func recordChange(_ key: RawSpan, _ hash: KeyHash) {
         changes.record(key, hash)
-        store.noteChange(hash)
+        store.noteChange(key, hash)
         backups.source.recordChange(key, hash, in: epoch)
         for place in handOffs.indices where handOffs[place].moved.contains(key, hash) {
             handOffs[place].recordChange(key)

@@ -62,7 +62,8 @@ extension RaftInstance {
         switch body {
         case .proposal(let request, let proposal):
             let outcome = accept(proposal, at: now, &effects)
-            send(.proposalResponse(request, outcome), to: sender, &effects)
+            // The answer names the entry, and does not promise that it is stored.
+            sendAtOnce(.proposalResponse(request, outcome), to: sender, &effects)
         case .proposalResponse(let request, let outcome):
             guard let ticket = takeForward(request, .proposal) else { return }
             effects.append(.proposalAnswered(ticket: ticket, outcome))

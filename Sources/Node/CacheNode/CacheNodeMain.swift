@@ -301,6 +301,7 @@ public enum CacheNodeMain {
                 guard uptime != second else { continue }
                 second = uptime
                 process.release()
+                shared.reviewRoomToSave()
                 manager?.pingWatchdog(
                     shared.counters.map { Int64(bitPattern: $0[.lastTurn]) },
                     at: shared.clock.now.nanoseconds)
@@ -343,6 +344,8 @@ public enum CacheNodeMain {
         shared.verbosity.value = configuration.verbosity
         let (limit, shards) = (configuration.memoryLimitBytes, shared.shards)
         shards.pool.setReserve(percent: configuration.cluster?.resilience.backupReservePercent ?? 0)
+        shared.cluster?.samples.backUpSessions(
+            configuration.cluster?.resilience.backsUpSessions == true)
         if shards.setLimit(limit, shared.logger) { return }
         // A limit above the machine's memory is probably a typo, so it is rejected, not clamped.
         shared.logger.warning(

@@ -114,8 +114,8 @@ public struct NodeConfiguration: Equatable, Sendable {
     public var memoryFile: String?
     /// The file that items are saved to at shutdown and restored from at startup (`--save-to`).
     public var saveFile: String?
-    /// The timeout for saving items, in seconds (`--save-timeout`).
-    public var saveSeconds = 10
+    /// The timeout for saving items, in seconds (`--save-timeout`); nil for the default.
+    public var saveTimeoutSeconds: Int?
     /// The choice of `--after-outage` for a standalone node; nil for the default.
     public var afterOutage: AfterOutage?
     /// File that holds the process id while the node runs (`-P`), or nil.

@@ -28,7 +28,8 @@ extension NodeShared: ControlledNode {
         let swept = summaries.map(\.value.sweptFlush).min() ?? .max
         return LoopUpkeep(
             storedBytes: summaries.reduce(0) { $0 + $1.value.statistics.store.liveBytes },
-            sweptFlush: swept < .max ? swept : nil)
+            sweptFlush: swept < .max ? swept : nil,
+            loading: summaries.map { $0.value.loading ?? .running }.max() ?? .complete)
     }
 
     var clusterStatistics: [(String, String)] {

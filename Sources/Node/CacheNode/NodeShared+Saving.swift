@@ -51,6 +51,8 @@ extension NodeShared {
         finishLoading()
         memory.saved?.stopReading()
         if let reader { pthread_join(reader, nil) }
+        let states = (0..<shards.count).map { shards.withShard($0) { $0.store.loading } }
+        memory.header.endLoading(states.max() ?? .complete, of: cluster?.bootID)
         saveItems(memory)
         memory.markStopped()
     }
@@ -77,7 +79,7 @@ extension NodeShared {
         }
     }
 
-    /// Writes the items to the `--save-to` file, most read first, for up to `--save-timeout`.
+    /// Writes the items to the `--save-to` file, for up to `--save-timeout`.
     private func saveItems(_ memory: MemoryFile) {
         guard let path = configuration.saveFile else { return }
         // Discard any file created since startup, because it lacks this process's changes.
@@ -94,8 +96,33 @@ extension NodeShared {
         }
         // The time spent sorting the segments counts toward the timeout.
         let end = clock.now.advanced(by: .seconds(configuration.saveSeconds))
-        memory.save(
-            segmentsToSave(memory), to: path, from: shards.pool, until: end, clock, logger)
+        let items = ItemsToSave(segmentsToSave(memory), in: shards.pool, savedChoice)
+        memory.save(items, to: path, until: end)
+    }
+
+    /// The items that a stop saves first or only; nil if it saves all, most read first.
+    ///
+    /// A cluster node saves only if the majority stops, after which ordinary items are discarded.
+    private var savedChoice: ItemsToSave.Choice? {
+        // The table of a process that was never admitted may lack some of the prefixes.
+        guard let cluster, let topology, topology.lists(cluster.member.id, bootID: cluster.bootID),
+            case let keepsOthers = topology.ring.afterOutage == .keep,
+            !keepsOthers || !topology.ring.backups.isEmpty
+        else { return nil }
+        return ItemsToSave.Choice(
+            prefixes: topology.ring.backups.prefixes, includesOthers: keepsOthers,
+            shard: { [access = shards.access] in access.shard(of: $0) })
+    }
+
+    /// Checks for `kiln status` that the disk has room for what a stop would save.
+    func reviewRoomToSave() {
+        guard let path = configuration.saveFile else { return }
+        let savesAll = savedChoice?.includesOthers ?? true
+        let bytes = summaries.map(\.value.statistics).reduce(0) {
+            $0 + (savesAll ? $1.store.liveBytes : $1.reserve.bytes - $1.reserve.flashBytes)
+        }
+        let lacksRoom = !SavedFileWriter.hasRoom(for: bytes, beside: path)
+        health.lacksRoomToSave.store(lacksRoom, ordering: .relaxed)
     }
 
     /// Returns the segments that hold items, most read first.
@@ -113,6 +140,11 @@ extension MemoryFile: InheritedItems {}
 extension NodeConfiguration {
     /// Extra seconds for the shutdown steps that have no timeout, such as the last disk sync.
     private static let stopMarginSeconds = 10
+
+    /// The timeout for saving items; the default suits a disk that writes 50 MiB a second.
+    var saveSeconds: Int {
+        saveTimeoutSeconds ?? min(10 + (memoryLimitBytes >> 20) / 50, Self.saveRange.upperBound)
+    }
 
     /// True if a file holds the items after a stop; systemd frees its own memory file then.
     var keepsItemsAfterStop: Bool {

@@ -149,6 +149,7 @@ struct ShardTable: Sendable {
                 file.giveBack(free.lowerBound * geometry.slotBytes, free.count * geometry.slotBytes)
             }
             file.saved?.announce(to: &remains)
+            file.header.beginLoading(&remains)
             file.reportDiscarded(remains)
         }
         ranges = [segments, infos]

@@ -69,8 +69,11 @@ package struct LoopUpkeep {
     package var storedBytes: Int
     /// The latest flush whose items have all been removed; nil if not known yet.
     package var sweptFlush: UInt64?
+    /// The state of the backed-up items that the node has inherited.
+    package var loading: ItemLoading
 
-    package init(storedBytes: Int, sweptFlush: UInt64?) {
+    package init(storedBytes: Int, sweptFlush: UInt64?, loading: ItemLoading) {
+        self.loading = loading
         self.storedBytes = storedBytes
         self.sweptFlush = sweptFlush
     }
@@ -100,6 +103,8 @@ package enum LoopOrder: Sendable {
     case returnLeases
     /// Answer clients without waiting for a first table, because this near node has no network.
     case startOffline
+    /// Make reads of these keys wait until this near node has its first table.
+    case expectBackups(BackupList)
 }
 
 /// A peer connection that the control thread passes to an event loop.

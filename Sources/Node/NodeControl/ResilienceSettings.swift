@@ -8,7 +8,9 @@ public struct ResilienceSettings: Equatable, Sendable {
     /// The wait of requests if all owners fall silent together (`--interruption-wait`).
     public var interruptionWaitMilliseconds = InterruptionWait.milliseconds.lowerBound
     /// The percentage of the memory in which backed-up items are not evicted (`--backup-reserve`).
-    public var backupReservePercent = 25
+    public var backupReservePercent = 50
+    /// True if the node has the sessions that it finds backed up (`--auto-backup`).
+    public var backsUpSessions = true
     /// True if a stopped node is expected back, and keeps its vote (`--keep-vote`).
     public var keepsVote = false
     /// The allowed percentages; indexes and buffers may take the other half of the memory.

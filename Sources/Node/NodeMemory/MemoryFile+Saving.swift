@@ -1,37 +1,50 @@
 // Writes the items to disk when the node stops (`--save-to`).
 internal import Glibc
-package import Logging
-package import NodeTransport
+internal import Logging
+internal import NodeTransport
 internal import Platform
 package import Primitives
 package import Storage
 
-extension MemoryFile {
-    /// The number of bytes between syncs, which keeps the final sync short enough for the timeout.
-    private static let syncBytes = 32 << 20
-    /// Space left free on the file system, which may also hold the cluster's log.
-    private static let spareBytes = 64 << 20
-    /// An allowance for the file system's own blocks and for rounding up to whole blocks.
-    private static let overheadBytes = 256 << 10
+/// The items that a stopping node writes to a file.
+package struct ItemsToSave {
+    /// The backed-up items, which are saved before the others or instead of them.
+    package struct Choice {
+        let prefixes: [[UInt8]]
+        /// True if the other items follow.
+        package let includesOthers: Bool
+        let shard: (KeyHash) -> Int
 
+        /// Creates a choice; `shard` returns the shard of a key.
+        package init(prefixes: [[UInt8]], includesOthers: Bool, shard: @escaping (KeyHash) -> Int) {
+            (self.prefixes, self.includesOthers, self.shard) = (prefixes, includesOthers, shard)
+        }
+    }
+
+    let segments: [(segment: SavedSegment, slot: Int)]
+    let pool: SharedPool
+    let choice: Choice?
+
+    /// Takes the segments, most read first; without a `choice`, they are saved as they are.
+    package init(
+        _ segments: [(segment: SavedSegment, slot: Int)], in pool: SharedPool, _ choice: Choice?
+    ) {
+        (self.segments, self.pool, self.choice) = (segments, pool, choice)
+    }
+
+    fileprivate func address(of slot: Int) -> UnsafeMutableRawPointer? {
+        UnsafeMutableRawPointer(bitPattern: pool.address(of: slot))
+    }
+}
+
+extension MemoryFile {
     /// The segments that hold items, each with its first slot.
     package var savableSegments: [(segment: SavedSegment, slot: Int)] {
         SavedSegment.all(infos: infos.start, shape: header.shape, slotEnd: header.slotEnd)
     }
 
     /// Writes as many items to a file as time and space allow, and logs the result.
-    ///
-    /// - Parameters:
-    ///   - segments: The segments to write, most read first.
-    ///   - path: The file.
-    ///   - pool: The pool that holds the segments.
-    ///   - end: The deadline.
-    ///   - clock: The node's clock.
-    ///   - logger: The node's log.
-    package func save(
-        _ segments: [(segment: SavedSegment, slot: Int)], to path: String, from pool: SharedPool,
-        until end: Instant, _ clock: NodeClock, _ logger: Logger
-    ) {
+    package func save(_ items: ItemsToSave, to path: String, until end: Instant) {
         let temporary = path + SavedFile.temporarySuffix
         do throws(SavedFile.Problem) {
             try Self.check(path)
@@ -40,8 +53,7 @@ extension MemoryFile {
             let descriptor = Glibc.open(temporary, flags, 0o600)
             guard descriptor >= 0 else { throw .system("can't be created", code: errno) }
             defer { close(descriptor) }
-            try write(
-                segments, to: descriptor, from: pool, until: end, clock, logger)
+            try write(items, to: descriptor, until: end)
             guard rename(temporary, path) == 0 else {
                 throw .system("can't be replaced", code: errno)
             }
@@ -63,97 +75,74 @@ extension MemoryFile {
         if SavedFile.isForeign(descriptor) { throw .refused(.foreign) }
     }
 
-    /// Writes a saved file, and calls `didWrite` with each segment and its first slot.
+    /// Writes a saved file, and calls `didWrite` with each unchanged segment and its first slot.
     func write(
-        _ segments: [(segment: SavedSegment, slot: Int)], to descriptor: Int32,
-        from pool: SharedPool, until end: Instant, _ clock: NodeClock,
-        _ logger: Logger, didWrite: (SavedSegment, Int) -> Void = { _, _ in }
+        _ items: ItemsToSave, to descriptor: Int32, until end: Instant,
+        didWrite: (SavedSegment, Int) -> Void = { _, _ in }
     ) throws(SavedFile.Problem) {
-        let began = clock.now
-        let file = SavedFile(headBytes: head.count, listLimit: segments.count)
-        guard Self.hasRoom(descriptor, for: file.segments) else {
-            throw .system("would leave less than 64 MiB of disk space free", code: ENOSPC)
-        }
+        let (began, count) = (clock.now, items.segments.count)
+        let limit =
+            items.choice == nil ? count : 2 * SegmentRepacker.segmentLimit(for: count, in: shape)
+        let writer = try SavedFileWriter(
+            descriptor, SavedFile(headBytes: head.count, listLimit: limit), clock, until: end)
         recordLastUse()
-        // The magic number tells the next process that it may remove a partial file.
-        var magic = SavedFile.magic
-        try SavedFile.check(
-            withUnsafeBytes(of: &magic) { SavedFile.write(descriptor, $0, at: 0) })
-        // Reserve space for the list of segments now, because the items may fill the disk.
-        var list = [UInt8](repeating: 0, count: segments.count * SavedFile.entryBytes)
-        try SavedFile.check(
-            list.withUnsafeBytes { SavedFile.write(descriptor, $0, at: file.list) })
-        try SavedFile.check(SavedFile.write(descriptor, head, at: SavedFile.pageBytes))
-        let headSum = SavedFile.sum(head)
-        var (place, synced, count) = (file.segments, file.segments, 0)
-        var shortage = "--save-timeout has passed"
-        for (segment, slot) in segments where clock.now < end {
-            let bytes = UnsafeRawBufferPointer(
-                start: UnsafeRawPointer(bitPattern: pool.address(of: slot)),
-                count: segment.usedBytes)
-            let hasRoom = Self.hasRoom(descriptor, for: bytes.count)
-            let code = hasRoom ? SavedFile.write(descriptor, bytes, at: place) : ENOSPC
-            // The most read segments are worth keeping even if the rest does not fit.
-            if [ENOSPC, EDQUOT, EFBIG].contains(code) && count > 0 {
-                shortage =
-                    code == EFBIG
-                    ? "the file has reached ulimit -f"
-                    : "the disk is full (Kiln always leaves 64 MiB free)"
-                break
+        // The copy says what the file lacks, which the memory may still have.
+        let copy = UnsafeMutableRawBufferPointer.allocate(byteCount: head.count, alignment: 8)
+        defer { copy.deallocate() }
+        copy.copyMemory(from: head)
+        let saved = LastingHeader(at: UInt(bitPattern: copy.baseAddress))
+        if let choice = items.choice {
+            repack(items, choice, backedUp: true, to: writer)
+        } else {
+            for (segment, slot) in items.segments
+            where writer.append(segment, at: items.address(of: slot)) {
+                didWrite(segment, slot)
             }
-            try SavedFile.check(code)
-            list.withUnsafeMutableBytes { list in
-                let entry = UnsafeMutableRawBufferPointer(
-                    rebasing: list[(count * SavedFile.entryBytes)...])
-                segment.write(to: entry)
-                entry.storeBytes(
-                    of: SavedFile.sum(bytes), toByteOffset: SavedSegment.infoBytes,
-                    as: UInt64.self)
-            }
-            didWrite(segment, slot)
-            (place, count) = (place + segment.usedBytes, count + 1)
-            guard place - synced >= Self.syncBytes else { continue }
-            synced = place
-            try SavedFile.check(fdatasync(descriptor) == 0 ? 0 : errno)
         }
-        try finish(file, list.prefix(count * SavedFile.entryBytes), count, headSum, descriptor)
-        let all = segments.reduce(0) { $0 + $1.segment.usedBytes }
+        let first = (count: writer.count, isWhole: writer.shortage == nil)
+        if let choice = items.choice, choice.includesOthers {
+            repack(items, choice, backedUp: false, to: writer)
+        }
+        saved.ordinarySegments = writer.count - first.count
+        if !first.isWhole { saved.lacksItems = true }
+        try writer.finish(head: UnsafeRawBufferPointer(copy))
         let milliseconds = (clock.now.nanoseconds - began.nanoseconds) / 1_000_000
-        logger.notice(
-            """
-            saved \((place - file.segments) >> 20) of \(all >> 20) MiB of items in \
-            \(milliseconds) ms
-            """)
-        if count < segments.count {
-            logger.warning("some rarely read items were not saved: \(shortage)")
-        }
+        let kind = items.choice?.includesOthers == false ? "backed-up items" : "items"
+        let progress = "\(writer.writtenBytes >> 20) of \(writer.wantedBytes >> 20) MiB"
+        logger.notice("saved \(progress) of \(kind) in \(milliseconds) ms")
+        guard let shortage = writer.shortage else { return }
+        let lost = items.choice != nil && !first.isWhole ? "backed-up" : "rarely read"
+        logger.warning("some \(lost) items were not saved: \(shortage)")
     }
 
-    /// Returns true if writing `bytes` more leaves ``spareBytes`` free.
-    private static func hasRoom(_ descriptor: Int32, for bytes: Int) -> Bool {
-        guard let free = SavedFile.freeBytes(descriptor) else { return true }
-        return free >= bytes + spareBytes + overheadBytes
-    }
-
-    /// Completes the file by writing the list of segments and then the first page.
-    private func finish(
-        _ file: SavedFile, _ list: ArraySlice<UInt8>, _ count: Int, _ headSum: UInt64,
-        _ descriptor: Int32
-    ) throws(SavedFile.Problem) {
-        var words = [UInt64](repeating: 0, count: 8)
-        words[SavedFile.Word.magic.rawValue] = SavedFile.magic
-        words[SavedFile.Word.layout.rawValue] = LastingHeader.layout
-        words[SavedFile.Word.headBytes.rawValue] = UInt64(file.headBytes)
-        words[SavedFile.Word.listLimit.rawValue] = UInt64(file.listLimit)
-        words[SavedFile.Word.count.rawValue] = UInt64(count)
-        words[SavedFile.Word.headSum.rawValue] = headSum
-        words[SavedFile.Word.listSum.rawValue] = list.withUnsafeBytes { SavedFile.sum($0) }
-        try SavedFile.check(
-            list.withUnsafeBytes { SavedFile.write(descriptor, $0, at: file.list) })
-        words[SavedFile.Word.ownSum.rawValue] = words.withUnsafeBytes {
-            SavedFile.sum(UnsafeRawBufferPointer(rebasing: $0.dropLast(8)))
+    /// Writes the backed-up items, or the others, in segments of their own.
+    private func repack(
+        _ items: ItemsToSave, _ choice: ItemsToSave.Choice, backedUp: Bool,
+        to writer: SavedFileWriter
+    ) {
+        var (buffers, number) = ([UInt32: UnsafeMutableRawPointer](), UInt32(0))
+        let target = SegmentRepacker.Target(
+            shape: shape, shard: choice.shard,
+            acquire: { [shape] count, _ in
+                let start = UnsafeMutableRawPointer.allocate(
+                    byteCount: count * shape.geometry.slotBytes, alignment: 8)
+                number += 1
+                buffers[number] = start
+                return (number, start)
+            },
+            deliver: { segment, number in
+                let start = buffers.removeValue(forKey: number)
+                writer.append(segment, at: start)
+                start?.deallocate()
+            })
+        let records = SavedRecords(head: range.start, segments: items.segments.map(\.segment))
+        var repacker = SegmentRepacker(records, to: target)
+        repacker.choose(choice.prefixes, covered: backedUp)
+        for (segment, slot) in items.segments {
+            guard let start = items.address(of: slot) else { continue }
+            // The target never runs out of memory.
+            _ = repacker.add(segment, at: start, now: clock.now)
         }
-        try SavedFile.check(words.withUnsafeBytes { SavedFile.write(descriptor, $0, at: 0) })
-        try SavedFile.check(fdatasync(descriptor) == 0 ? 0 : errno)
+        repacker.finish()
     }
 }

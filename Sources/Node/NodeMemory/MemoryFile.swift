@@ -496,7 +496,7 @@ extension MemoryFile {
     ///
     /// - Returns: The file, or nil after a warning.
     package func convert(
-        _ segments: [(segment: SavedSegment, slot: Int)], from pool: SharedPool, _ clock: NodeClock
+        _ segments: [(segment: SavedSegment, slot: Int)], from pool: SharedPool
     ) -> Int32? {
         let bytes = segments.reduce(head.count + SavedFile.pageBytes) {
             $0 + $1.segment.usedBytes + SavedFile.entryBytes
@@ -507,7 +507,7 @@ extension MemoryFile {
         do throws(SavedFile.Problem) {
             guard file >= 0 else { throw .system("can't be created", code: code) }
             let never = Instant(nanoseconds: .max)
-            try write(segments, to: file, from: pool, until: never, clock, logger) {
+            try write(ItemsToSave(segments, in: pool, nil), to: file, until: never) {
                 // A crash must not leave a memory file that looks valid.
                 header.retire()
                 giveBackPages(of: $0, at: $1)

@@ -7,6 +7,8 @@ struct SavedContents {
     private(set) var segments: [SavedSegment] = []
     /// The checksum of each segment.
     private(set) var sums: [UInt64] = []
+    /// The number of segments at the end that have no backed-up items.
+    let ordinaryCount: Int
     /// The file offset of the first segment.
     let start: Int
     /// The reading of the machine's clock at which the node's clock was 0.
@@ -43,7 +45,8 @@ struct SavedContents {
         guard (1...file.headBytes).contains(saved.shardCount), saved.infos == file.headBytes else {
             throw .refused(.damaged)
         }
-        var contents = SavedContents(start: file.segments, origin: origin)
+        var contents = SavedContents(
+            ordinaryCount: header.ordinarySegments, start: file.segments, origin: origin)
         guard contents.readList(descriptor, at: file.list, page, saved) else {
             throw .refused(.damaged)
         }

@@ -2,7 +2,7 @@
 //
 //   first page  ``SavedFile/Word``: the sizes of the following parts, and checksums
 //   head        the memory's header and the shards' records, see LastingMemory.swift
-//   list        an info and a checksum for each segment, most read first
+//   list        an info and a checksum for each segment: backed-up items first, then by reads
 //   segments    the items, in the order of the list
 internal import CLinux
 internal import Glibc

@@ -22,6 +22,10 @@ package final class SavedItems: Sendable {
         /// The shards that accept no more segments.
         var refusing: Set<Int> = []
         var outcome = Arrival.later
+        /// The state of the file's first part, which has all backed-up items.
+        var reserve = ItemLoading.running
+        /// The number of each shard's waiting segments that are from that part, once it is read.
+        var reservedCounts: [Int] = []
     }
 
     /// The reason why loading ended.
@@ -150,8 +154,13 @@ package final class SavedItems: Sendable {
         defer { release() }
         let (ending, loaded) =
             if let records { repack(records, pool, infos, shard, clock) } else { copy(pool, infos) }
-        end(ending == .damaged ? .damaged : .over, pool)
-        if ending == .damaged {
+        // The backed-up items were saved apart, so they stay valid if only the others are damaged.
+        let isUsable = ending != .damaged || state.withLock { $0.reserve == .complete }
+        endFirstPart(ending == .complete ? .complete : .partial)
+        end(isUsable ? .over : .damaged, pool)
+        if ending == .damaged, isUsable {
+            logger.warning("some items without a backup were not loaded: \(path) is damaged")
+        } else if ending == .damaged {
             return logger.notice(
                 "the cache starts empty: \(path) \(LastingRefusal.damaged.reason)")
         }
@@ -166,7 +175,8 @@ package final class SavedItems: Sendable {
 
     /// Reads each segment straight into slots of the pool.
     private func copy(_ pool: SharedPool, _ infos: UInt) -> (Ending, bytes: Int) {
-        forEachSegment { segment, read in
+        forEachSegment { segment, isFirstOrdinary, read in
+            if isFirstOrdinary { endFirstPart(.complete) }
             // Stop when memory is full. The remaining segments are colder than those already
             // loaded.
             guard let (slot, start) = pool.acquireMemory(segment.slotCount, shard: segment.shard)
@@ -185,7 +195,10 @@ package final class SavedItems: Sendable {
         _ records: SavedRecords, _ pool: SharedPool, _ infos: UInt,
         _ shard: @escaping (KeyHash) -> Int, _ clock: NodeClock
     ) -> (Ending, bytes: Int) {
-        if records.lacksFlushes { pool.report(.tooManyFlushes) }
+        if records.lacksFlushes {
+            pool.report(.tooManyFlushes)
+            endFirstPart(.partial)
+        }
         let buffer = UnsafeMutableRawPointer.allocate(
             byteCount: contents.segments.map(\.usedBytes).max() ?? 0, alignment: 8)
         defer { buffer.deallocate() }
@@ -194,7 +207,11 @@ package final class SavedItems: Sendable {
             deliver: { self.deliver($0, at: $1, pool, infos) })
         var repacker = SegmentRepacker(records, to: target)
         defer { repacker.finish() }
-        return forEachSegment { segment, read in
+        return forEachSegment { segment, isFirstOrdinary, read in
+            if isFirstOrdinary {
+                repacker.finish()
+                endFirstPart(.complete)
+            }
             guard read(buffer) else { return .damaged }
             return repacker.add(segment, at: buffer, now: clock.now) ? nil : .memoryFull
         }
@@ -202,10 +219,10 @@ package final class SavedItems: Sendable {
 
     /// Calls `body` with each segment, and stops early if `body` returns a non-nil value.
     ///
-    /// `body` also receives a function that reads the segment into memory. That function returns
-    /// false if the segment is damaged.
+    /// `body` also receives true for the first segment after the backed-up items, and a function
+    /// that reads the segment into memory. That function returns false if the segment is damaged.
     private func forEachSegment(
-        _ body: (SavedSegment, (UnsafeMutableRawPointer) -> Bool) -> Ending?
+        _ body: (SavedSegment, Bool, (UnsafeMutableRawPointer) -> Bool) -> Ending?
     ) -> (Ending, bytes: Int) {
         let descriptor = descriptor.load(ordering: .relaxed)
         var status = stat()
@@ -213,10 +230,11 @@ package final class SavedItems: Sendable {
             kiln_is_in_memory(descriptor) != 0 && fstat(descriptor, &status) == 0
             && status.st_nlink == 0
         var done = 0
-        for (segment, sum) in zip(contents.segments, contents.sums) {
+        let firstOrdinary = contents.segments.count - contents.ordinaryCount
+        for (number, (segment, sum)) in zip(contents.segments, contents.sums).enumerated() {
             if isStopped.load(ordering: .relaxed) { return (.stopped, done) }
             let place = contents.start + done
-            let ending = body(segment) { start in
+            let ending = body(segment, number == firstOrdinary) { start in
                 let bytes = UnsafeMutableRawBufferPointer(start: start, count: segment.usedBytes)
                 return SavedFile.read(descriptor, bytes, at: place)
                     && SavedFile.sum(UnsafeRawBufferPointer(bytes)) == sum
@@ -243,6 +261,14 @@ package final class SavedItems: Sendable {
         if !isQueued { pool.release(slot, segment.slotCount, shard: segment.shard) }
     }
 
+    /// Records that no more backed-up items will be read, unless that is known already.
+    private func endFirstPart(_ result: ItemLoading) {
+        state.withLock { state in
+            guard state.reserve == .running else { return }
+            (state.reserve, state.reservedCounts) = (result, state.waiting.map(\.count))
+        }
+    }
+
     private func end(_ outcome: Arrival, _ pool: SharedPool) {
         let left = state.withLock { state in
             state.outcome = outcome
@@ -261,7 +287,15 @@ package final class SavedItems: Sendable {
     package func next(for shard: Int) -> Arrival {
         state.withLock { state in
             guard !state.waiting[shard].isEmpty else { return state.outcome }
+            if state.reserve != .running { state.reservedCounts[shard] -= 1 }
             return .segment(state.waiting[shard].removeFirst().slot)
+        }
+    }
+
+    /// Returns whether a shard has taken all segments that may have backed-up items.
+    package func reserve(of shard: Int) -> ItemLoading {
+        state.withLock {
+            $0.reserve != .running && $0.reservedCounts[shard] <= 0 ? $0.reserve : .running
         }
     }
 

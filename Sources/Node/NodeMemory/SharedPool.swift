@@ -75,6 +75,7 @@ package final class SharedPool: Sendable {
         source.reportLoss = { self.report($0) }
         if let saved = file?.saved {
             source.nextArrival = { saved.next(for: shard) }
+            source.savedReserve = { saved.reserve(of: shard) }
             source.refuseArrivals = {
                 for (first, count) in saved.refuse(for: shard) {
                     self.release(first, count, shard: shard)
@@ -203,9 +204,7 @@ package final class SharedPool: Sendable {
     package func recordOwner(cluster: UInt64, bootID: UInt64) {
         guard let file else { return }
         // Every event loop reports the admission.
-        state.withLock { _ in
-            if file.header.owner != (cluster, bootID) { file.header.owner = (cluster, bootID) }
-        }
+        state.withLock { _ in file.header.admit(bootID, to: cluster) }
     }
 
     /// The time of a delayed flush, kept for the next process; 0 for none.

@@ -28,7 +28,7 @@ struct BackupCommand: ParsableCommand {
     @Flag(help: "Allow '*', which backs up every key.")
     var force = false
 
-    @Flag(help: "Return once the node is a member and all items that fit have a backup.")
+    @Flag(help: "Return once the node is a member and all items have a backup, or else fail.")
     var wait = false
 
     @Option(help: ArgumentHelp("Time limit for --wait.", valueName: "seconds"))

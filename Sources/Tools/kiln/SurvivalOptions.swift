@@ -22,7 +22,8 @@ struct SurvivalOptions: ParsableArguments {
 
     @Option(
         help: ArgumentHelp(
-            "Time limit for saving items; those not written by then are lost. (default: 10)",
+            "Time limit for saving items; those not written by then are lost."
+                + " (default: 10, plus 1 for each 50 MiB of -m)",
             valueName: "seconds"))
     var saveTimeout: Int?
 
@@ -60,8 +61,15 @@ struct SurvivalOptions: ParsableArguments {
 
     @Option(
         help: ArgumentHelp(
+            "Back up the sessions of common frameworks once they appear, unless their clients have"
+                + " a server list: on or off. Set it on all nodes. (default: on)",
+            valueName: "mode"))
+    var autoBackup: AutoBackup?
+
+    @Option(
+        help: ArgumentHelp(
             "Backed-up items are not evicted while they take less than this percentage of -m, from"
-                + " 0 through 50. Other items use what they leave. (default: 25)",
+                + " 0 through 50. Other items use what they leave. (default: 50)",
             valueName: "percent"))
     var backupReserve: Int?
 
@@ -118,18 +126,28 @@ struct SurvivalOptions: ParsableArguments {
         }
         node.cluster?.ring.failsOverFast = failover != .patient
         if let backupReserve { node.cluster?.resilience.backupReservePercent = backupReserve }
+        node.cluster?.resilience.backsUpSessions = autoBackup != .off
         node.memoryFile = memoryFile
         node.saveFile = saveTo
         guard flash == nil || node.evicts else {
             throw ValidationError("--flash takes evicted values, so it cannot be used with -M")
         }
         node.flash = flash
-        if let saveTimeout { node.saveSeconds = saveTimeout }
+        node.saveTimeoutSeconds = saveTimeout
         node.afterOutage = afterOutage
         node.cluster?.ring.afterOutage = afterOutage ?? .auto
         node.cluster?.choosesAfterOutage = afterOutage != nil
         node.cluster?.ring.backups = BackupList(backups.map(\.prefix))
     }
+}
+
+/// The values of `--auto-backup`.
+enum AutoBackup: String, RuledArgument {
+    case on, off
+
+    static var rule: String { "it must be on or off" }
+
+    init?(argument: String) { self.init(rawValue: argument) }
 }
 
 extension FlashSettings: RuledArgument {

@@ -82,7 +82,6 @@ import Testing
         var cluster = try formed()
         let leader = try #require(cluster.leader)
         let others = Self.names.filter { $0 != leader }
-        cluster.run(milliseconds: cluster.settings.diskTrialMilliseconds)
         cluster.nodes[leader]?.persists = false
         cluster.step(.request(.newEpoch, ticket: 7), on: leader)
         #expect(servesThroughout(&cluster, others, milliseconds: 6_000))
@@ -99,13 +98,13 @@ import Testing
         #expect(cluster.mayServe(leader, since: 1))
     }
 
-    @Test("a leader elected lately stays one, however slow its disk: elections need disks, too")
-    func staysThroughItsTrial() throws {
+    @Test("a leader stays one while all disks are slow, because an election needs disks too")
+    func staysWhileAllDisksAreSlow() throws {
         var cluster = try formed()
         let leader = try #require(cluster.leader)
         for name in Self.names { cluster.nodes[name]?.persists = false }
         cluster.step(.request(.newEpoch, ticket: 7), on: leader)
-        #expect(servesThroughout(&cluster, Self.names, milliseconds: 5_000))
+        #expect(servesThroughout(&cluster, Self.names, milliseconds: 20_000))
         #expect(cluster.leader == leader)
     }
 

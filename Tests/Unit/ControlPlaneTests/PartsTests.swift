@@ -317,12 +317,12 @@ import Testing
             LeaseRequest(
                 clock: -5, bootID: 2, installedEpoch: 3, settledEpoch: 4, mayVote: true,
                 knownFlush: 10, sweptFlush: 9, willVote: true, restampedEpoch: 6,
-                restart: .succeedingInPlace, predecessor: 1)),
+                restart: .succeedingInPlace, predecessor: 1, passedProbe: 7, loading: .partial)),
         .leaseResponse(
             LeaseResponse(
                 clock: .max, bootID: 2, milliseconds: 1_800, settledEpoch: 3, spreadEpoch: 4,
                 isNoVoter: true, commitIndex: 5, spreadFlush: 9, sweptFlush: 8, latestFlush: 7,
-                isRestartNoted: true)),
+                isRestartNoted: true, diskQuestion: 7)),
         .rangeReport(
             RangeReport(
                 bootID: 3, epoch: 7,

@@ -32,7 +32,8 @@ import Testing
             .steer(.drain(.init(Member.id(ofName: "a"), bootID: 1))),
             .steer(.weigh(.init(Member.id(ofName: "a"), 3))),
             .admit(member("d")), .remove(Member.id(ofName: "d"), bootID: 1, .died),
-            .admit(member("c")), .backUp(adding: [[1]], removing: []),
+            .admit(member("c")), .backUp(adding: [], removing: [[2]]),
+            .backUpSessions(adding: [[1]], removing: []),
         ] as [Command] { _ = state.apply(command) }
         let backup = try #require(state.topology?.backups.first)
         _ = state.apply(
@@ -87,6 +88,8 @@ import Testing
         ]
         let aboutBackups: [Command] = [
             .backUp(adding: [[1]], removing: [[2]]),
+            .backUpSessions(adding: [[1]], removing: [[2]]),
+            .resumeBackups(on: NodeID(7)),
             .backup(BackupReport(id: 3, .stuck, node: NodeID(8)), of: NodeID(7)),
             .backup(
                 BackupReport(id: 3, .counted, counts: [BackupCount(items: 2, missing: 1)]),

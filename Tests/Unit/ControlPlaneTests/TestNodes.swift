@@ -176,6 +176,8 @@ struct TestNodes: CustomTestStringConvertible {
                 } else {
                     nodes[name]?.waitingWrites += 1
                 }
+            case .probeDisk:
+                if nodes[name]?.persists == true { step(.diskProbed(.milliseconds(1)), on: name) }
             case .remember(let identity): identities[name] = identity
             case .sendDatagram(let message, let address), .sendStream(let message, let address):
                 let host = String(address.text.prefix { $0 != ":" })

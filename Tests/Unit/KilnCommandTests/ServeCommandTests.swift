@@ -100,7 +100,7 @@ import Testing
         Case("-m1024") { $0.memoryLimitBytes = 1 << 30 },
         Case("--memory-limit=100") { $0.memoryLimitBytes = 100 << 20 },
         Case("--save-to /a --save-timeout 30 -e systemd") {
-            ($0.saveFile, $0.saveSeconds, $0.memoryFile) = ("/a", 30, "systemd")
+            ($0.saveFile, $0.saveTimeoutSeconds, $0.memoryFile) = ("/a", 30, "systemd")
         },
         Case("-I 4m") { $0.itemSizeLimitBytes = 4 << 20 },
         Case("-I512K") { $0.itemSizeLimitBytes = 512 << 10 },

@@ -12,9 +12,10 @@ import Testing
     @Test func theMessagesPassThroughProtoc() throws {
         let schema = try SchemaCheck("guest.proto")
         let (listed, other) = (NodeAddress(host: "a", port: 1), NodeAddress(host: "b", port: 2))
-        let known = KnownCluster(
+        var known = KnownCluster(
             7, members: [Member(name: "b", client: other, peer: other)], servers: [listed],
             answeredAt: [0])
+        known.backups = [[1]]
         #expect(
             try KnownCluster(protobuf: schema.pass(known.protobuf, as: "KnownCluster")) == known)
         var bound = GuestBound()

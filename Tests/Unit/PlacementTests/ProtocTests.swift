@@ -36,13 +36,15 @@ import Testing
         let roles = try protected.assigningBackupRoles(avoiding: [NodeID(7)]) { _ in 0 }
         var withRoles = try #require(roles)
         withRoles.backedUpArcs[0].isReturning = true
+        withRoles.backedUpArcs[0].suspended = withRoles.backedUpArcs[0].roles[0]
         let hiding = withRoles.hidingOlderValues(at: NodeID(7))
         samples.append(try #require(try hiding.backingUp(adding: [[9]], removing: [])))
         var four = members(4)
         for index in four.indices { four[index].protocolVersion = Witnesses.protocolVersion }
         let witnessed = try Topology(founding: four).failingOver(fast: true)
             .listing(witnesses: four.map(\.id))
-        samples.append(try witnessed.losingEarly(four[0]))
+        samples.append(
+            try #require(try witnessed.losingEarly(four[0]).resumingBackups(on: four[0].id)))
         var quick = try #require(samples.first { !$0.handOffs.isEmpty })
         var handOffs = quick.handOffs
         handOffs[0].restored = samples.last?.previousOwners[0]

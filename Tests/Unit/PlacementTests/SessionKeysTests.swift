@@ -1,6 +1,7 @@
 import FoundationEssentials
-import Placement
 import Testing
+
+@testable import Placement
 
 struct SessionKeysTests {
     private func match(_ key: String) -> String? {
@@ -9,35 +10,54 @@ struct SessionKeysTests {
         }
     }
 
-    @Test(arguments: [
-        ("shop:1:django.contrib.sessions.cachedb1", "Django shop:1:django.contrib.sessions.cache"),
-        (":1:django.contrib.sessions.cached_db1", nil),
-        ("memc.sess.key.lock.a1", "PHP memc.sess.key."),
-        ("wiki:MWSession:a1", "MediaWiki wiki:MWSession:"),
-        ("memc.sess.key", nil), ("page:1", nil), ("", nil),
-    ])
-    func findsThePrefix(key: String, expected: String?) { #expect(match(key) == expected) }
-
-    @Test func theDefaultsAreRecognisedAndLeaveHalfOfTheListFree() {
-        #expect(SessionKeys.defaultPrefixes.count <= BackupList.limit / 2)
-        for keys in SessionKeys.all {
-            for prefix in keys.defaults {
-                #expect(match(prefix + "a1") == "\(keys.framework) \(prefix)")
-            }
-        }
+    private func id(_ length: Int) -> String {
+        String(repeating: "a1", count: length / 2) + (length % 2 == 0 ? "" : "b")
     }
 
-    @Test func theManualBeginsWithARecipeForEachFramework() throws {
+    @Test(arguments: [
+        ("shop:1:django.contrib.sessions.cache", 32, "Django"), ("memc.sess.key.", 26, "PHP"),
+        ("shop:_session_id:2::", 64, "Rails"), ("shop:2::", 64, "Rack"), ("session:", 43, "Flask"),
+        ("sf2s", 26, "Symfony"), ("wiki:MWSession:", 32, "MediaWiki"),
+    ])
+    func findsThePrefix(prefix: String, length: Int, framework: String) {
+        #expect(match(prefix + id(length)) == "\(framework) \(prefix)")
+        #expect(
+            match(prefix + id(length - 1)) == nil && match(prefix + id(length - 1) + "+") == nil)
+        #expect(prefix.utf8.count + length >= SessionKeys.shortestKey)
+    }
+
+    @Test(arguments: [
+        (":1:django.contrib.sessions.cached_db", 32), ("memc.sess.key.lock.", 26),
+        ("search:session:", 43), ("page:", 32), ("", 0),
+    ])
+    func otherKeysDoNotMatch(prefix: String, length: Int) {
+        #expect(match(prefix + id(length)) == nil)
+    }
+
+    @Test func aDigestIsASessionOnlyIfItsFirstValueIsAnEmptyHash() {
+        func prefix(_ key: String, _ value: [UInt8]) -> [UInt8]? {
+            Array(key.utf8).withUnsafeBytes { key in
+                value.withUnsafeBytes { SessionKeys.match(added: key, value: $0)?.prefix }
+            }
+        }
+        #expect(prefix("blog:" + id(64), [4, 8, 123, 0]) == Array("blog:".utf8))
+        #expect(prefix("blog:" + id(64), [4, 8, 91, 0]) == nil && match("blog:" + id(64)) == nil)
+        #expect(prefix("blog:" + id(40), [4, 8, 123, 0]) == nil)
+    }
+
+    @Test func theDefaultsLeaveHalfOfTheListFree() {
+        #expect(SessionKeys.defaultPrefixes.count <= BackupList.limit / 2)
+    }
+
+    @Test func theManualListsEachFrameworksMarker() throws {
         let root = #filePath.split(separator: "/").dropLast(4).joined(separator: "/")
         let page = try String(
             contentsOf: URL(filePath: "/\(root)/docs/operating/backups.md"), encoding: .utf8)
-        let rows = page.split(separator: "\n").filter { $0.hasPrefix("| ") }.dropFirst()
-        try #require(rows.count >= SessionKeys.all.count)
-        for (keys, row) in zip(SessionKeys.all, rows) {
-            let cells = row.split(separator: "|")
-            let prefix = try #require(cells[1].split(separator: "'").dropFirst().first).dropLast()
-            #expect(cells[0].hasPrefix(" \(keys.framework)"))
-            #expect(match(prefix + "a1") == "\(keys.framework) \(prefix)")
+        let rows = page.split(separator: "\n").map { $0.split(separator: "|") }
+        for keys in SessionKeys.all {
+            let row = try #require(
+                rows.first { $0.count > 1 && $0[0].hasPrefix(" \(keys.framework)") })
+            #expect(row[1].split(separator: "`").contains(keys.marker[...]))
         }
     }
 }

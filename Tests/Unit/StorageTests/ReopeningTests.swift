@@ -87,7 +87,7 @@ import Testing
             }
             changed[key] = .some(wanted)
             let name = keys[key]
-            store.noteChange(KeyHash(of: name.span.bytes))
+            store.noteChange(name.span.bytes, KeyHash(of: name.span.bytes))
         }
         var next = 0
         repeat {
@@ -126,10 +126,10 @@ import Testing
         var hash = SeededGenerator(seed: 1)
         var count = 0
         while copy.losses.withLock({ $0.isEmpty }), count < KeyFilter.bitCount {
-            store.noteChange(KeyHash(value: hash.next()))
+            store.noteChange(RawSpan(), KeyHash(value: hash.next()))
             count += 1
         }
-        store.noteChange(KeyHash(value: hash.next()))
+        store.noteChange(RawSpan(), KeyHash(value: hash.next()))
         // The segments are freed in steps.
         #expect(store.statistics.evictions == 0)
         while store.stepReopening(at: bed.clock.now) {}
@@ -149,12 +149,30 @@ import Testing
         var hash = SeededGenerator(seed: 1)
         for _ in 0..<KeyFilter.bitCount {
             let key = KeyHash(value: hash.next())
-            small.changed.insert(key)
-            large.changed.insert(key)
+            small.changed.insert(key, isReserved: false)
+            large.changed.insert(key, isReserved: false)
         }
         #expect(small.changed.isFull && !large.changed.isFull)
         #expect(
-            (0..<10_000).count { _ in large.changed.contains(KeyHash(value: hash.next())) } < 100)
+            (0..<10_000).count { _ in
+                large.changed.contains(KeyHash(value: hash.next()), isReserved: false)
+            } < 100)
+    }
+
+    @Test func noUnchangedReservedKeyCountsAsChangedUpToALimit() {
+        var changed = ChangedSinceStart(shareBytes: 0)
+        var hash = SeededGenerator(seed: 1)
+        let session = KeyHash(value: hash.next())
+        changed.insert(session, isReserved: true)
+        while !changed.isFull { changed.insert(KeyHash(value: hash.next()), isReserved: false) }
+        let others = (0..<1_000).map { _ in KeyHash(value: hash.next()) }
+        #expect(others.count { changed.contains($0, isReserved: false) } > 100)
+        #expect(others.allSatisfy { !changed.contains($0, isReserved: true) })
+        #expect(changed.contains(session, isReserved: true))
+        for _ in 0..<KeyFilter.bitCount / 16 {
+            changed.insert(KeyHash(value: hash.next()), isReserved: true)
+        }
+        #expect(!changed.isExact && changed.contains(session, isReserved: true))
     }
 
     @Test("a stop during loading keeps the items that were not changed", arguments: [0, 500])
@@ -175,7 +193,7 @@ import Testing
         for number in 0..<deleted {
             let key = Array("key \(number * 12)".utf8)
             if let item = store.item(key, at: now) { store.remove(item) }
-            store.noteChange(KeyHash(of: key.span.bytes))
+            store.noteChange(key.span.bytes, KeyHash(of: key.span.bytes))
         }
         while store.stepReopening(at: now, isStopping: true) {}
         let third = restart(second)

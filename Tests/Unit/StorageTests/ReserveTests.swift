@@ -110,6 +110,37 @@ struct ReserveTests {
         bed.checkInvariants()
     }
 
+    @Test func unreadSessionsGoBeforeThoseThatWereRead() {
+        let bed = WorkloadBed(limitBytes: 2 << 20)
+        bed.reserve(percent: 50)
+        let all = bed.sessions(percent: 130)
+        let (users, crawlers) = (Array(all[..<(all.count / 13)]), all[(all.count / 13)...])
+        for key in users { bed.set(key, bytes: 400) }
+        #expect(bed.missing(users) == 0)
+        for (number, key) in crawlers.enumerated() {
+            if number % 100 == 0 { bed.clock.advance(seconds: 1) }
+            bed.set(key, bytes: 400)
+        }
+        bed.turnOver(times: 4, sizes: 1_000...3_000)
+        #expect(bed.missing(users) == 0 && bed.missing(Array(crawlers.suffix(users.count))) == 0)
+        #expect(bed.missing(Array(crawlers.prefix(users.count))) == users.count)
+        bed.checkInvariants()
+    }
+
+    @Test func secondCopiesGoBeforeAnyItemThatWouldFitWithoutThem() {
+        let bed = WorkloadBed(limitBytes: 2 << 20)
+        bed.reserve(percent: 50)
+        bed.shards[0].store.identifySecondCopies { $0[1] % 2 == 1 }
+        let all = bed.sessions(percent: 120)
+        for (number, key) in all.enumerated() {
+            if number % 100 == 0 { bed.clock.advance(seconds: 1) }
+            bed.set(key, bytes: 400)
+        }
+        #expect(bed.missing(all.filter { ($0 >> 8) % 2 == 0 }) * 50 < all.count)
+        #expect(bed.reserved.evictions > all.count / 6)
+        bed.checkInvariants()
+    }
+
     /// Sessions are written together, or one after every so many pages.
     @Test("no write waits for more than a few segments", arguments: [0, 1, 20])
     func boundsTheWork(pagesPerSession: Int) {

@@ -54,7 +54,8 @@ struct SavedSegmentTests {
             let version = Version(value: store.latestVersion.value + 1)
             try store.set(
                 Array("key 5".utf8), [1], ItemAttributes(version: version), at: now)
-            store.noteChange(KeyHash(of: Array("key 5".utf8).span.bytes))
+            let changed = Array("key 5".utf8)
+            store.noteChange(changed.span.bytes, KeyHash(of: changed.span.bytes))
             copy.arrivals.withLock { $0 = arrivals + [outcome] }
             while store.isReopening { _ = store.maintain(at: now) }
             while store.maintain(at: now) {}
@@ -102,7 +103,7 @@ struct SavedSegmentTests {
         var store = copy.makeStore()
         store.reopen(remains)
         var hash = SeededGenerator(seed: 1)
-        for _ in 0..<KeyFilter.bitCount { store.noteChange(KeyHash(value: hash.next())) }
+        for _ in 0..<KeyFilter.bitCount { store.noteChange(RawSpan(), KeyHash(value: hash.next())) }
         while store.stepReopening(at: bed.clock.now) {}
         let isReopening = store.isReopening
         #expect(!isReopening)

@@ -8,7 +8,7 @@ enum TypeSizes {
         "CacheNode.NodeConfiguration": 47,
         "CacheNode.NodeShared": 35,
         "ControlPlane.ControlPlaneInstance": 49,
-        "ControlPlane.ControlPlaneSettings": 30,
+        "ControlPlane.ControlPlaneSettings": 28,
         "DataPlane.HandOffSource": 23,
         "DataPlane.ShardCounters": 21,
         "DataPlane.ShardInstance": 22,

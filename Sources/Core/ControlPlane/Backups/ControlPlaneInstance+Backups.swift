@@ -27,12 +27,17 @@ extension ControlPlaneInstance {
         guard let topology = state.topology, topology.backup(of: id)?.id == report.id,
             proposalCount < settings.requestLimit
         else { return }
+        // A report that is repeated, or only updates a number, would keep a slow disk busy.
+        guard !isDiskSlow || !pending.contains(where: { $0.purpose == .backup }) else { return }
+        let known = state.backups.counts(of: id)
         let isNews =
             switch report.status {
             case .counted:
                 state.backups.completed(by: id) != report.id
-                    || state.backups.counts(of: id) != report.counts
+                    || known.map(\.missing) != report.counts.map(\.missing)
+                    || known != report.counts && !isDiskSlow
             case .complete: topology.hasBackupRoles || state.backups.completed(by: id) != report.id
+            case .resumed: true
             case .stuck: topology.members.count { $0.weight > 0 && !$0.isNear } > 2
             }
         if isNews { propose(.backup(report, of: id), for: .backup, at: now, &effects) }
@@ -45,13 +50,14 @@ extension ControlPlaneInstance {
     /// if they could not return, or if a backup node lacks some of their items.
     func isReplacedByBackups(_ member: Member, at now: Instant) -> Bool {
         guard hasHeir(member.id, bootID: member.bootID), let topology = state.topology,
-            settings.movesItems, !state.operatorOverrides.isPaused,
+            let heir = process(of: member.id)
+        else { return false }
+        if admission(of: heir, topology, at: now) == .replace { return true }
+        guard settings.movesItems, !state.operatorOverrides.isPaused,
             state.backups.counts(of: member.id).allSatisfy({ $0.missing == 0 }),
             leaderState?.restarts.isRestarting(member.id, in: topology, at: now) == false
         else { return false }
-        return topology.hasReceipts(of: member.id) { node in
-            process(of: node.id).map { $0.status == .alive && $0.bootID == node.bootID } ?? false
-        }
+        return topology.hasReceipts(of: member.id, on: isRunning)
     }
 
     /// Returns true if a newer process of a node has inherited the items of this one.
@@ -59,7 +65,8 @@ extension ControlPlaneInstance {
         process(of: node).map { $0.bootID > bootID && $0.metadata.heirOf == bootID } ?? false
     }
 
-    private func process(of node: NodeID) -> SWIMInstance.Member? {
+    /// Returns the newest process of a node that gossip knows.
+    func process(of node: NodeID) -> SWIMInstance.Member? {
         node == id ? swim.myself : swim.member(node)
     }
 
@@ -89,10 +96,11 @@ extension BackupList {
         var prefixes: [[UInt8]] = []
         // An unreadable entry stops the node when it is applied.
         for case .command(let bytes) in entries.lazy.map(\.payload) {
-            guard case .backUp(let added, let removed) = try? Command(protobuf: bytes) else {
-                continue
+            switch try? Command(protobuf: bytes) {
+            case .backUp(let added, let removed), .backUpSessions(let added, let removed):
+                prefixes = prefixes.filter { !removed.contains($0) } + added
+            default: continue
             }
-            prefixes = prefixes.filter { !removed.contains($0) } + added
         }
         self.init(prefixes)
     }

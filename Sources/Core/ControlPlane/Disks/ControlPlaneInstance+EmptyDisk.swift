@@ -34,7 +34,7 @@ extension ControlPlaneInstance {
             appliedIndex >= catchesUpTo
         else { return }
         guard hasDisk else { return identity.isVoteVoid = false }
-        if writesInFlight == 0 { writeBegan = now }
+        if writesInFlight == 0 { disk.writeBegan = now }
         writesInFlight += 1
         trust.writesUntilTrust = writesInFlight
         effects.append(.remember(storedIdentity))

@@ -15,6 +15,7 @@ extension ControlPlaneInstance {
         hasDisk = false
         trust.gaveUpVoteAt = now
         writesInFlight = 0
+        disk.isVotePending = false
         trust.writesUntilTrust = nil
         effects.append(.happened(.voteGivenUp))
         askAt = now

@@ -13,6 +13,8 @@ public enum FailoverObstacle: Equatable, Sendable {
     case noLeader
     /// Rebalancing is paused, so a removed member would not get its keys back.
     case pausedRebalancing
+    /// The disk is so slow that a stalled member would be back before its removal.
+    case slowDisk
     /// Fewer than three members vote and serve.
     case tooFewVoters
     /// A recent early removal rules out another one of these members.
@@ -131,7 +133,7 @@ extension ControlPlaneInstance {
     func earlyRemoval(_ topology: Topology, at now: Instant) -> Command? {
         guard let leaderState, case let accused = failover.accused(in: topology, at: now),
             !accused.isEmpty, appliedIndex >= leaderState.inheritedIndex,
-            !isMajorityStopping, !state.operatorOverrides.isPaused,
+            !isMajorityStopping, !state.operatorOverrides.isPaused, !isDiskSlow,
             // The accusations prove only that a member obeys the list which this table has.
             !unappliedCommands.contains(where: \.mayChangeWitnesses)
         else { return nil }
@@ -197,6 +199,7 @@ extension ControlPlaneInstance {
         guard !topology.witnesses.nodes.isEmpty else { return .tooFewVoters }
         guard raft.leader != nil else { return .noLeader }
         guard !state.operatorOverrides.isPaused else { return .pausedRebalancing }
+        guard !isDiskSlow else { return .slowDisk }
         let rationed = topology.members.filter {
             now < failover.rationEnd(for: $0, settings.failover)
         }

@@ -279,7 +279,7 @@ extension ControlPlaneInstance {
         }
         // After a partition or a disk stall, the granted lock may have expired long ago, so ask the
         // leader first. Skip that check if this node has a valid lease and its disk did not stall.
-        guard appliesLate || now >= lease.end else {
+        guard disk.appliesLate || now >= lease.end else {
             return finish(job, .lock(.held(token: token)), &effects)
         }
         let decisionDeadline = now.advanced(by: lockPatience)

@@ -67,7 +67,7 @@ extension ControlPlaneInstance {
         if hasDisk {
             foundingSteps.unannounced = cluster
             writesInFlight += 1
-            writeBegan = now
+            disk.writeBegan = now
             effects.append(
                 .persist(
                     RaftInstance.Persistence(

@@ -142,13 +142,13 @@ extension ControlPlaneInstance {
         let isDrain = rebalancing.transfers.first?.isDrain == true
         let part =
             topology.crossing?.hasBegun == true ? 1 : isDrain ? scheduler.part : scheduler.largePart
-        let waits = isAnyBehind(alive, at: now) || areMoreJoining(topology, at: now)
+        let waits = isAnyBehind(alive, at: now) || areMoreJoining(topology, at: now) || isDiskSlow
         // Balance request load only after every member owns its fair share of the keys.
         let next =
             rebalancing.isDone && !waits
             ? heat.next(topology, at: now, isReady)
             : rebalancing.next(
-                part: part, drainsOnly: now < scheduler.returnEnd,
+                part: part, drainsOnly: now < scheduler.returnEnd || isDiskSlow,
                 postponesBalancing: waits,
                 after: scheduler.lastFailure, isReady)
         if case .beginHandOff(_, let source, _, _) = next, keepsKeysThroughStop(source) {

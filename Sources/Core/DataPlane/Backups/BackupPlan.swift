@@ -14,6 +14,8 @@ public final class BackupPlan: Sendable {
     public let nodes: [NodeID]
     /// Those of them that are to be sent all items of some arc.
     public let incompleteNodes: [NodeID]
+    /// The role that a removed node had for this node's keys, if it may get it back.
+    let suspended: BackupRole?
     /// True if this node may have items that it has changed before a crash, and never sent.
     let isInDoubt: Bool
     /// This node's ID; nil unless the table lists this process, and not another one of the node.
@@ -44,6 +46,7 @@ public final class BackupPlan: Sendable {
         incompleteNodes = nodes.filter { node in
             !table.topology.hasBackupRoles || roles.contains { $0.node == node }
         }
+        suspended = outgoing == nil ? nil : table.suspendedBackupRole
         isInDoubt = roles.contains { $0.state == .doubtful }
     }
 
@@ -66,13 +69,20 @@ public final class BackupPlan: Sendable {
         return table.backup(of: key, hash)?.role(of: id)
     }
 
+    /// Returns true if this node keeps a key only for its owner.
+    func isSecondCopy(_ key: RawSpan) -> Bool {
+        let hash = KeyHash(of: key)
+        return role(ofKept: key, hash) != nil && !table.isMoving(key, hash)
+    }
+
     /// Returns the lowest valid version of a key that this node backs up; nil for other keys.
     func bound(ofKept key: RawSpan, _ hash: KeyHash) -> Version? {
         role(ofKept: key, hash).map { max($0.bound, table.minVersion(of: key, hash)) }
     }
 
-    /// Returns true if a backed-up item is valid on this node, as a backup or as its own.
+    /// Returns true if a backed-up item is valid on this node, or may soon be valid again.
     func keeps(_ item: Version, _ key: RawSpan, _ hash: KeyHash) -> Bool {
+        if let id, table.backup(of: key, hash)?.suspended?.node == id { return true }
         if let bound = bound(ofKept: key, hash) { return item >= bound }
         return isListed && table.topology.hasBackupRoles
             && table.backup(of: key, hash)?.sender == table.ownIndex

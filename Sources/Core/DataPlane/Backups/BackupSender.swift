@@ -146,7 +146,7 @@ struct BackupSender {
     ) -> Int? {
         let hasChanges = unsent < changes.end
         // After a restart, the scan waits for the store, or it would miss the items not yet loaded.
-        guard hasChanges || mayScan && canScan && !store.isReopening else { return nil }
+        guard hasChanges || mayScan && canScan && store.loading != .running else { return nil }
         var message = Sent(number: number + 1, time: now, scan: hasChanges ? nil : scan.start)
         var header = header
         if message.scan?.purpose == .count { header.kind = .count }

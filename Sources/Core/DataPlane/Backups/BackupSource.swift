@@ -41,6 +41,9 @@ public struct BackupSource {
         public fileprivate(set) var awaitsFlash = false
     }
 
+    /// The unconfirmed changes at which missed ones wait, because replies wait behind them.
+    private static let missedWindow = 2_048
+
     /// The plan in effect; nil if the shard has no backup.
     private(set) var plan: BackupPlan?
     /// The plan that takes effect once `epoch` is settled.
@@ -49,6 +52,7 @@ public struct BackupSource {
     private var nextKeys = BackupList()
     private var changes = UnconfirmedChanges()
     private var senders: [BackupSender] = []
+    private var missed = MissedChanges()
     /// The number up to which changes have an unknown outcome.
     private var lost: UInt64 = 0
     /// True if the newest plan may have keys that rule 3 applies to.
@@ -76,6 +80,11 @@ public struct BackupSource {
     /// send.
     public var completedID: UInt64? {
         next == nil && senders.allSatisfy { $0.scan.purpose != .copy } ? id : nil
+    }
+    /// The ID of the backup whose returning node has confirmed the changes that it has missed.
+    public var resumedID: UInt64? {
+        guard next == nil, plan?.suspended != nil, let last = missed.lastChange else { return nil }
+        return hasConfirmed(through: last) ? id : nil
     }
     /// The latest count of each prefix under the plan in effect.
     public var counts: [BackupCount]? { senders.first?.tally.result }
@@ -127,7 +136,18 @@ public struct BackupSource {
     // MARK: Events
 
     mutating func recordChange(_ key: RawSpan, _ hash: KeyHash, in epoch: UInt64) {
-        if covers(key, hash) { changes.add(key, hash, in: epoch) }
+        guard covers(key, hash) else { return }
+        changes.add(key, hash, in: epoch)
+        missed.record(key)
+    }
+
+    /// Queues the next keys that a returning backup node has missed.
+    mutating func queueMissedChanges(in epoch: UInt64) {
+        while next == nil, changes.count < Self.missedWindow,
+            let key = missed.takeNext(after: changes.latest)
+        {
+            recordChange(key.span.bytes, KeyHash(of: key.span.bytes), in: epoch)
+        }
     }
 
     /// Has the receipt of a write, which has just run, sent with its key's state.
@@ -165,6 +185,7 @@ public struct BackupSource {
         }) {
             lost = changes.latest
         }
+        missed.follow(newer, after: plan, unconfirmed: changes.all)
         let unrepaired = senders.filter(\.mayRepair).map(\.node)
         senders = newer.nodes.map { [start = changes.start, previous = plan] node in
             let copies = newer.incompleteNodes.contains(node)
@@ -173,7 +194,8 @@ public struct BackupSource {
                 previous?.bootID(of: node).map { $0 != newer.bootID(of: node) } ?? !copies
             return BackupSender(
                 to: node, from: start, copies: copies,
-                mayRepair: hasRestarted || unrepaired.contains(node))
+                mayRepair: hasRestarted || unrepaired.contains(node)
+                    || newer.suspended?.node == node)
         }
         plan = newer.outgoing == nil ? nil : newer
         isInUse = plan != nil

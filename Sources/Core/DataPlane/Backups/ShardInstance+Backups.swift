@@ -10,6 +10,7 @@ extension ShardInstance {
         guard plan.table.epoch > backups.sink.plan?.table.epoch ?? 0 else { return }
         backups.source.install(plan)
         if let prefixes = plan.reservedPrefixes { store.setReservedPrefixes(prefixes) }
+        store.identifySecondCopies { plan.isSecondCopy($0.bytes) }
         if !plan.table.topology.hasBackupRoles { backups.receipts.removeAll(in: plan.table.epoch) }
         // Backups arrive later than they were written, so their versions tell nothing of the time.
         if backups.sink.install(plan) { versions.times.removeAll() }
@@ -27,6 +28,9 @@ extension ShardInstance {
         if backups.source.doubts(key, hash) { backups.source.recordChange(key, hash, in: epoch) }
     }
 
+    /// Has the next keys sent that a returning backup node has missed.
+    public mutating func queueMissedChanges() { backups.source.queueMissedChanges(in: epoch) }
+
     /// Keeps the receipt of a write that has just run, and has it sent to the backup nodes.
     public mutating func keepReceipt(
         _ id: UInt64, reply: UnsafeRawBufferPointer?, _ key: RawSpan, _ hash: KeyHash,
@@ -42,7 +46,7 @@ extension ShardInstance {
     /// Frees old receipts, and begins a count if one is due; the event loop has `shards` shards.
     public mutating func tendBackups(of shards: Int, at now: Instant) {
         backups.receipts.expire(at: now)
-        guard !store.isReopening else { return }
+        guard store.loading != .running else { return }
         backups.source.beginDueScans(buckets: store.bucketCount * shards, at: now)
     }
 
@@ -99,7 +103,7 @@ extension ShardInstance {
             bytes.extracting(element.receipts).withUnsafeBytes { backups.receipts.add($0, at: now) }
         }
         _ = remoteCopies.remove(hash)
-        store.noteChange(hash)
+        store.noteChange(key, hash)
         backups.storedCount &+= 1
         var attributes = element.attributes
         guard element.kind == .item, attributes.version >= max(bound, store.minVersion),
@@ -127,7 +131,7 @@ extension ShardInstance {
     public mutating func countBackup(
         _ reader: HandOffReader, in bytes: RawSpan, epoch: UInt64, at now: Instant
     ) -> UInt8? {
-        guard let plan = backups.sink.plan, plan.table.epoch == epoch, !store.isReopening,
+        guard let plan = backups.sink.plan, plan.table.epoch == epoch, store.loading != .running,
             reader.header.knownFlush ?? 0 >= flushes.latest, let element = reader.element
         else { return BackupTally.unknown }
         let key = bytes.extracting(element.key)

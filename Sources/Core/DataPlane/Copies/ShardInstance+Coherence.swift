@@ -198,7 +198,7 @@ extension ShardInstance {
         }
         // Mark the key as changed. Otherwise, if this copy is evicted, recovery could restore an
         // older item that the previous process left for the key.
-        store.noteChange(hash)
+        store.noteChange(copy.key.span.bytes, hash)
         do {
             try store.put(
                 copy.key.span.bytes, hash: hash, value: item.value.span.bytes,

@@ -11,6 +11,8 @@ public struct BackupReport: Equatable, Sendable {
         case stuck
         /// The owner has asked its backup node for each of its items.
         case counted
+        /// A returning backup node has confirmed the keys that changed while it was away.
+        case resumed
     }
 
     /// The backup's ID.

@@ -12,9 +12,9 @@ import Primitives
 
 /// The derivation of a table's backups from those of the table before it.
 struct BackupReview {
-    private let table: Topology
+    let table: Topology
     /// The previous table, with the changes that the command itself has made to the roles.
-    private let before: Topology
+    let before: Topology
     private let places, previousPlaces: [NodeID: Int]
 
     init(_ table: Topology, after previous: Topology) {
@@ -39,6 +39,7 @@ struct BackupReview {
         for index in pieces.indices {
             pieces[index].backups = carried(from: old[index], to: pieces[index])
             assign(&pieces[index], to: pieces[index].sender.flatMap { nodes[$0] })
+            pieces[index].backups.suspended = suspendedRole(from: old[index], to: pieces[index])
         }
         if Relabelling(table).isNext { refreshForCrossing(&pieces) }
         let changed = senders(changedFrom: old, to: pieces)
@@ -59,7 +60,7 @@ struct BackupReview {
 
     /// Each member's backup node, in member order.
     private var chosenNodes: [NodeID?] {
-        var choice = BackupChoice(table, keeping: table.backups)
+        var choice = BackupChoice(table, keeping: keptBackups)
         choice.complete()
         if !choice.hasSameInputs(as: BackupChoice(before, keeping: [])) { choice.improve() }
         return table.members.map { member in
@@ -177,7 +178,10 @@ struct BackupReview {
         for (old, new) in zip(old, new) {
             let previous = old.sender.map { before.members[$0].id }
             let next = new.sender.map { table.members[$0].id }
-            guard previous != next || old.backups.roles != new.backups.roles else { continue }
+            guard
+                previous != next || old.backups.roles != new.backups.roles
+                    || old.backups.suspended != new.backups.suspended
+            else { continue }
             changed.formUnion([previous, next].compactMap(\.self))
         }
         return changed

@@ -22,7 +22,7 @@ public struct BackupRole: Hashable, Sendable {
     /// The epoch before which its items do not count.
     var boundEpoch: UInt64
     /// The epoch since which it has the receipt of every write that its items show.
-    var since: UInt64
+    public internal(set) var since: UInt64
 
     /// The lowest version that counts on the node.
     public var bound: Version { Version(epoch: boundEpoch, counter: 0) }
@@ -53,10 +53,13 @@ struct BackedUpArc: Hashable, Sendable, Marked {
     var ownerSince: UInt64
     /// True while the arc moves to a previous owner, which may add items of its own.
     var isReturning = false
+    /// The role of a node that may return, with the epoch of its removal as ``BackupRole/since``.
+    var suspended: BackupRole?
 
     /// Returns true if the two are equal apart from their marks.
     func agrees(with other: BackedUpArc) -> Bool {
         roles == other.roles && ownerSince == other.ownerSince && isReturning == other.isReturning
+            && suspended == other.suspended
     }
 
     /// Merges adjacent arcs that agree.
@@ -96,6 +99,7 @@ extension BackedUpArc: ProtobufMessage {
         try fields.parts(2, &roles, limit: Self.roleLimit)
         try fields.varint(3, &ownerSince)
         try fields.bool(4, &isReturning)
+        try fields.part(5, &suspended)
         try fields.require(1)
     }
 }

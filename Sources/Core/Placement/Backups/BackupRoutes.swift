@@ -9,6 +9,8 @@ public struct BackupPlace: Equatable, Sendable {
     public let roles: [BackupRole]
     /// The epoch since which the owner has the receipt of every write that its item shows.
     public let ownerSince: UInt64
+    /// The role of a node that was removed, and may get it back; its items must stay.
+    public let suspended: BackupRole?
 
     /// The role of the node that answers reads in place of the owner.
     ///
@@ -57,7 +59,8 @@ final class BackupRoutes: Sendable {
         marks = pieces.count == arcs.count ? nil : pieces.map(\.mark)
         places = pieces.map {
             BackupPlace(
-                sender: $0.sender, roles: $0.backups.roles, ownerSince: $0.backups.ownerSince)
+                sender: $0.sender, roles: $0.backups.roles, ownerSince: $0.backups.ownerSince,
+                suspended: $0.backups.suspended)
         }
         nodes = topology.backupNodes(in: pieces)
     }
@@ -105,6 +108,11 @@ extension RoutingTable {
     public var incompleteBackupRoles: [BackupRole] {
         (backups?.places ?? []).filter { $0.sender == ownIndex }.flatMap(\.roles)
             .filter { $0.state != .complete }
+    }
+
+    /// A suspended role for this node's keys; all such roles are from one removal.
+    public var suspendedBackupRole: BackupRole? {
+        backups?.places.first { $0.sender == ownIndex && $0.suspended != nil }?.suspended
     }
 
     /// Returns true if a node may keep a copy of a key.

@@ -201,6 +201,20 @@ extension Topology {
             }
     }
 
+    /// Returns the members that have the other copy of a member's backed-up items.
+    ///
+    /// Returns nil if it has the only whole copy of some arc.
+    public func backupPartners(of id: NodeID) -> [Member]? {
+        var partners: Set<NodeID> = []
+        for piece in backupPieces {
+            let holders = [members[piece.owner].id] + piece.holders.filter(\.isWhole).map(\.node)
+            guard holders.contains(id) else { continue }
+            guard let other = holders.first(where: { $0 != id }) else { return nil }
+            partners.insert(other)
+        }
+        return members.filter { partners.contains($0.id) }
+    }
+
     /// Returns the arcs that backup nodes take over if the members change to `future`.
     func promotions(among future: [Member]) -> [Promotion] {
         guard !backups.isEmpty || hasBackupRoles else { return [] }

@@ -41,6 +41,8 @@ public struct PreviousOwner: Hashable, Sendable {
     public var holdings: [Holding]
     /// True if the member was removed under the fast failover, and the same keys are backed up.
     public internal(set) var mayReturnQuickly = false
+    /// True if the member's admission resumes its suspended backup roles.
+    var resumesBackups = false
 
     /// The ends of the holdings.
     var marks: [ArcMark] { holdings.flatMap(\.arc.marks) }
@@ -203,6 +205,7 @@ extension PreviousOwner: ProtobufMessage {
         try fields.varint(3, &bootID)
         try fields.parts(4, &holdings, limit: Self.holdingLimit)
         try fields.bool(5, &mayReturnQuickly)
+        try fields.bool(6, &resumesBackups)
     }
 }
 

@@ -16,14 +16,21 @@ struct BackupReporter {
 
     /// Makes or repeats the report that is due, if any.
     mutating func report(_ plan: BackupPlan, _ host: any RouterHost, at now: Instant) {
-        guard let id = plan.outgoing?.id, host.allSatisfy({ $0.backups.source.completedID == id }),
-            let report = plan.incompleteNodes.isEmpty
-                ? count(id, host) : BackupReport(id: id, .complete)
-        else { return }
+        guard let id = plan.outgoing?.id, let report = dueReport(id, plan, host) else { return }
         if isNews(report, at: now) { latest = (report, now, now) }
         guard let (report, _, due) = latest, now >= due else { return }
         latest?.due = now + Self.repeatInterval
         host.notify(.backup(report))
+    }
+
+    private func dueReport(_ id: UInt64, _ plan: BackupPlan, _ host: any RouterHost)
+        -> BackupReport?
+    {
+        guard host.allSatisfy({ $0.backups.source.completedID == id }) else {
+            let isResumed = host.allSatisfy { $0.backups.source.resumedID == id }
+            return isResumed ? BackupReport(id: id, .resumed) : nil
+        }
+        return plan.incompleteNodes.isEmpty ? count(id, host) : BackupReport(id: id, .complete)
     }
 
     private func count(_ id: UInt64, _ host: any RouterHost) -> BackupReport? {

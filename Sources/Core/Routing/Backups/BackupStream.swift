@@ -4,7 +4,7 @@
 // the prefix flush that the backup node must know. The answer is a hand-off's, too.
 import DataPlane
 import Placement
-import Primitives
+package import Primitives
 import Storage
 
 /// One event loop's part in sending its node's backup.
@@ -89,6 +89,7 @@ struct BackupStream {
                     loops |= shard.backups.source.waitingLoops
                     for index in peers.indices { peers[index].silence = nil }
                 }
+                shard.queueMissedChanges()
                 for index in peers.indices
                 where send(from: &shard, to: index, &slice, host, &forwarder) {
                     isScanning = true
@@ -172,7 +173,7 @@ struct BackupStream {
             deadline: open.pointee.clockDistance.reading(at: forwarder.now))
         while work.maySend, output.unsent < Self.backlogBytes {
             let mayScan =
-                work.canScan && !shard.store.isReopening
+                work.canScan && shard.store.loading != .running
                 && output.unsent < Self.scanBacklogBytes && hasTime(&slice, host)
             guard mayScan || work.hasUnsentChanges else { return }
             let start = output.bytes.count
@@ -190,5 +191,12 @@ struct BackupStream {
             if mayScan { budget.charge(messageBytes: count) }
             forwarder.links.activate(link)
         }
+    }
+}
+
+extension ClusterRouter {
+    /// Makes the simulator's few items take as long to scan as a real node's.
+    package mutating func postponeBackupScans(until end: Instant) {
+        backups.stream.budget.pause(until: end)
     }
 }

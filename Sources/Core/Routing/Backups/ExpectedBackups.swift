@@ -1,8 +1,9 @@
 // A node starts with the table of its snapshot, which may be older than the list of backups.
 //
 // By that table, a read of a backed-up key would miss, and a write would not wait for an owner.
-// So these commands wait until the node has caught up.
-import Placement
+// So these commands wait until the node has caught up. A near node starts without any table, and
+// remembers only the prefixes.
+public import Placement
 import Primitives
 
 /// The prefixes that this process found in its log, and the time since which their keys wait.
@@ -23,11 +24,14 @@ extension ClusterRouter {
     /// Returns true if a key is probably backed up, although this loop's table does not list it.
     @inline(never)
     public func isExpectedAsBackedUp(_ key: UnsafeRawBufferPointer) -> Bool {
-        outages.isReopening
+        (outages.isReopening || gate == nil)
             && (now.instant < backups.expected.replayEnd
                 || backups.expected.list.contains(key.bytes))
             && !isBackedUp(key)
     }
+
+    /// Sets the prefixes that were backed up when this near node last had a table.
+    public mutating func expect(backups list: BackupList) { backups.expected.list = list }
 
     /// Pauses a client briefly, or returns false if commands have waited as long as for an owner.
     @inline(never)

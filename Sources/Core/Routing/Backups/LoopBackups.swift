@@ -16,8 +16,6 @@ import Storage
 struct LoopBackups {
     /// The share of a backup node's memory that it evicts before it asks for read items again.
     private static let refreshTurnover = 1.0 / 16
-    /// The longest time after its first table for which a process withholds keys that it may load.
-    private static let loadingTime = Timing.backedUpReadWait
 
     /// The plan of the loop's table; nil unless the node has backups or is giving them up.
     private(set) var plan: BackupPlan?
@@ -39,8 +37,8 @@ struct LoopBackups {
     var servedRepeat: RepeatedWrite?
     /// The number of reads that this loop has taken as a backup node.
     var readCount: UInt64 = 0
-    /// The time until which backed-up keys wait, because the previous process's items are loading.
-    private(set) var loadingUntil: Instant?
+    /// True while backed-up keys wait, because the previous process's items are loading.
+    private(set) var isLoading = false
 
     /// Returns the time by which this loop must send or release again.
     func nextDeadline(after now: Instant) -> Instant {
@@ -54,15 +52,13 @@ struct LoopBackups {
         guard plan != nil || !table.topology.ring.backups.isEmpty else { return }
         let next = BackupPlan(table, bootID: bootID)
         host.forEach { $0.install(next) }
-        if plan == nil, Self.isLoading(host) {
-            loadingUntil = host.now + Self.loadingTime
-        }
+        if plan == nil { isLoading = Self.isLoading(host) }
         (plan, prefixes) = (next, table.topology.ring.backups)
         stream.install(next)
     }
 
     private static func isLoading(_ host: any RouterHost) -> Bool {
-        !host.allSatisfy { !$0.store.isReopening }
+        !host.allSatisfy { $0.store.loading != .running }
     }
 
     /// Starts watching the changes that a held reply reveals, and has them sent.
@@ -172,9 +168,7 @@ struct LoopBackups {
     /// Does the periodic work, and gives up the plan once no shard has a backup any more.
     mutating func tend(_ host: any RouterHost, _ forwarder: inout Forwarder) {
         guard let plan else { return }
-        if let end = loadingUntil, forwarder.now >= end || !Self.isLoading(host) {
-            loadingUntil = nil
-        }
+        if isLoading { isLoading = Self.isLoading(host) }
         // Some changes have no reply that waits for them.
         stream.isDue = true
         let now = forwarder.now

@@ -170,15 +170,21 @@ extension ClusterRouter {
         _ reply: inout ReplyBuffer
     ) -> Dispatch {
         if !connection.isPeer { responder.tally.count(command.described.verb) }
-        if connection.isPeer {
+        guard !connection.isPeer else {
             // In a multi-key read, the refused key is a miss and the others are still answered.
             if !command.isPart { served?.refusal = reason }
-        } else if let head = command.head {
-            let isChange = command.described.failure.isOfChange
-            head.appendWithheld(command.key.bytes, isChange: isChange, to: &reply.bytes)
-        } else if !refuse(command.described, of: &connection, behind: &reply) {
-            return .cut
+            return .refused
         }
+        var refused = command.described
+        // A miss would tell the client that a backed-up key has no item.
+        if refused.failure.isMiss, isExpectedAsBackedUp(command.key) {
+            refused = PeerCommand(refused.verb, command.hash, command.isPart ? .close : .error)
+        }
+        guard let head = command.head else {
+            return refuse(refused, of: &connection, behind: &reply) ? .refused : .cut
+        }
+        head.appendWithheld(
+            command.key.bytes, isChange: refused.failure.isOfChange, to: &reply.bytes)
         return .refused
     }
 }

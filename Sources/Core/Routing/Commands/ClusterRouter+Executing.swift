@@ -60,9 +60,10 @@ extension ClusterRouter {
         let place = KeyPlace(ServeGate.verdict(gate, key.bytes, hash), isPeer: isPeer)
         guard precautions.contains(.backups) else { return place }
         // A miss would be wrong if the item is yet to be loaded.
-        if case .here = place, backups.loadingUntil != nil, isBackedUp(key) { return .unsettled }
-        guard case .moved = place, isRead, backups.isAskedAsBackup, backups.loadingUntil == nil
-        else { return place }
+        if case .here = place, backups.isLoading, isBackedUp(key) { return .unsettled }
+        guard case .moved = place, isRead, backups.isAskedAsBackup, !backups.isLoading else {
+            return place
+        }
         return Self.placeAsBackupNode(gate, key, hash)
     }
 

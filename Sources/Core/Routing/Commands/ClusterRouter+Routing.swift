@@ -45,6 +45,9 @@ extension ClusterRouter {
         switch place {
         case .paused: return nil
         case .withheld where waitsForFirstTable(&connection): return nil
+        case .withheld where gate == nil && !connection.isPeer && isExpectedAsBackedUp(key):
+            guard !ForwardFailure(command.pointee).isOfChange else { break }
+            if waitsForCurrentTable(isRead: true, &connection) { return nil }
         case .unsettled where !connection.isPeer && isExpectedAsBackedUp(key):
             let isRead = !ForwardFailure(command.pointee).isOfChange
             if waitsForCurrentTable(isRead: isRead, &connection) { return nil }

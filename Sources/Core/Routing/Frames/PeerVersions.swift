@@ -15,8 +15,10 @@ public enum PeerVersions {
     public static let oldestRelease = "0.5.0"
     /// The version in which a near node takes all settings for clients from the owners.
     public static let nearSettings: UInt16 = 24
+    /// The version in which a node that has stalled keeps its backups.
+    public static let resumedBackups: UInt16 = 25
     /// The newest version that this release supports; each new message gets a named number here.
-    public static let latest = nearSettings
+    public static let latest = resumedBackups
 
     /// Negotiates the version to use with the sender of `hello`.
     ///

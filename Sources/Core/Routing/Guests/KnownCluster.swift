@@ -18,6 +18,8 @@ package struct KnownCluster: Equatable, Sendable {
     var ownServers: [NodeAddress] = []
     /// The client addresses of members that `servers` does not list.
     package var members: [NodeAddress] = []
+    /// The prefixes of the backed-up keys, whose reads wait for the first table.
+    package var backups: [[UInt8]] = []
 
     /// Returns true if the record was written with these servers.
     ///
@@ -52,5 +54,6 @@ extension KnownCluster: ProtobufMessage {
         try fields.parts(3, &servers, limit: Self.serverLimit)
         try fields.parts(4, &ownServers, limit: Self.serverLimit)
         try fields.parts(5, &members, limit: Self.memberLimit)
+        try fields.bytes(6, &backups, limit: BackupList.limit, length: BackupList.prefixLimit)
     }
 }

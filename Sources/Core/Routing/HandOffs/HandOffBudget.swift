@@ -46,6 +46,9 @@ struct HandOffBudget {
     /// Lets the next slice begin at once.
     mutating func skipPause(at now: Instant) { next = now }
 
+    /// Lets no slice begin before `end`.
+    mutating func pause(until end: Instant) { next = end }
+
     /// Starts a slice.
     mutating func begin(at now: Instant) {
         start = now

@@ -68,7 +68,10 @@ extension Responder {
         guard let queue = replies.connections.find(request.connection) else { return }
         replies.markDirty(queue)
         tally.count(request)
-        if request.failure == .close { replies.cutWhenIdle(queue, behind: request.slot) }
+        // One key of several has no error, and leaving it out would say that it has no item.
+        if request.failure == .close || request.isBackedUp && request.isPart {
+            replies.cutWhenIdle(queue, behind: request.slot)
+        }
         guard request.part == PendingRequest.noPart else {
             let none = UnsafeRawBufferPointer(start: nil, count: 0)
             return queue.pointee.complete(request.slot, part: Int(request.part), with: none)

@@ -36,8 +36,12 @@ struct Reserve {
     private(set) var prefixes: [UInt8] = []
     /// True if there are prefixes.
     private(set) var isInUse = false
-    /// True if the node's reserved items were within their limit when the pool was last asked.
-    var isProtecting = false
+    /// The share of the node's reserved items that fitted their limit when the pool was last asked.
+    var fittingShare = 0.0
+    /// The choice of the items that are protected while not all of them fit.
+    var ranking = ReserveRanking()
+    /// True if reserved items of the previous process are missing.
+    var lacksItems = false
     /// True while a write can get its memory only from reserved items.
     var isWaived = false
     var counts = ReserveStatistics()
@@ -50,6 +54,13 @@ struct Reserve {
     var search: (cursor: ShardCursor, beganAt: Instant)?
     var nextSearch = Instant.distantPast
 
+    /// True if all reserved items are protected.
+    var protectsAll: Bool { isInUse && !isWaived && fittingShare >= 1 }
+    /// True if some of them are.
+    var isProtecting: Bool { protectsAll || isInUse && !isWaived && ranking.idleLimit != nil }
+    /// True if every key is reserved, so that there are no other items to protect them from.
+    private(set) var coversAll = false
+
     /// True if the current series of evictions must end, because it has kept too many items.
     var isSpent: Bool { isProtecting && allowance <= 0 }
 
@@ -57,15 +68,19 @@ struct Reserve {
     mutating func adopt(_ list: [[UInt8]]) -> Bool {
         let joined = list.flatMap { [UInt8($0.count)] + $0 }
         guard joined != prefixes else { return false }
-        (prefixes, isInUse) = (joined, !list.isEmpty)
+        (prefixes, isInUse, coversAll) = (joined, !list.isEmpty, list.contains([]))
         return true
     }
 
     /// Returns true if an item's key has one of the prefixes.
-    func covers(_ layout: ItemLayout) -> Bool {
-        let (key, keyCount) = (layout.keyStart, layout.keyCount)
+    @inline(__always)
+    func covers(_ layout: ItemLayout) -> Bool { covers(key: layout.key) }
+
+    /// Returns true if a key has one of the prefixes.
+    func covers(key bytes: UnsafeRawBufferPointer) -> Bool {
+        let keyCount = bytes.count
         return prefixes.withUnsafeBytes { list in
-            guard var entry = list.baseAddress else { return false }
+            guard var entry = list.baseAddress, let key = bytes.baseAddress else { return false }
             let end = entry + list.count
             while entry < end {
                 let count = Int(entry.load(as: UInt8.self))
@@ -79,7 +94,9 @@ struct Reserve {
 
     /// Returns true if an item must stay in memory now.
     @inline(__always)
-    func protects(_ layout: ItemLayout) -> Bool { isProtecting && covers(layout) }
+    func protects(_ layout: ItemLayout) -> Bool {
+        isProtecting && covers(layout) && (fittingShare >= 1 || ranking.protects(layout))
+    }
 
     /// Adds an item to the sizes, or subtracts it if `sign` is -1.
     mutating func add(_ layout: ItemLayout, sign: Int) {

@@ -54,7 +54,7 @@ extension Store {
                 let frequency = Index.frequency(item.word)
                 if !store.isServed(item.layout, at: now) {
                     store.end(item)
-                } else if frequency > 0 || store.reserve.covers(item.layout) {
+                } else if frequency > 0 || store.reserve.protects(item.layout) {
                     return Index.setFrequency(item.word, frequency / 2)
                 } else {
                     store.drop(item, isMain: known.isMain, at: now)

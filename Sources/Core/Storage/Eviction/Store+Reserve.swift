@@ -2,10 +2,11 @@
 //
 // No memory is set aside, and neither items nor segments are marked, so the prefixes can change at
 // any time. Each store counts the bytes under them, and the pool compares the sum with the share.
-// While that is not exceeded:
+// `ReserveRanking` chooses the protected items if that is exceeded. For those, or else for all:
 //
 // - Eviction copies these items like those that were read, or requeues a segment full of them.
-// - Their values do not go to flash, whose log drops values by age. Those that are there return.
+// - Their values do not go to flash, whose log drops values by age. Those that are there return
+//   if all items fit.
 // - A write that meets too many such segments in a row exceeds the memory limit instead of
 //   waiting, and later writes or maintenance give that memory back.
 internal import Primitives
@@ -27,6 +28,8 @@ extension Store {
     public mutating func setReservedPrefixes(_ prefixes: [[UInt8]]) {
         guard reserve.adopt(prefixes) else { return }
         (reserve.counts.bytes, reserve.counts.flashBytes, reserve.search) = (0, 0, nil)
+        reserve.ranking.end()
+        reopening?.changed.changePrefixes()
         let hasItems = reserve.isInUse && index.itemCount > 0
         reserve.recount = hasItems ? Reserve.Recount(mask: index.levelMask) : nil
         chargeReserve()
@@ -51,20 +54,20 @@ extension Store {
 
     /// Tells the pool the size of the reserved items, and learns whether they are protected.
     mutating func chargeReserve() {
-        let fits = source.chargeReserve(reserve.counts.bytes - reserve.chargedBytes)
+        reserve.fittingShare = source.chargeReserve(reserve.counts.bytes - reserve.chargedBytes)
         reserve.chargedBytes = reserve.counts.bytes
-        reserve.isProtecting = fits && reserve.isInUse && !reserve.isWaived
+        if reserve.fittingShare >= 1 || reserve.fittingShare <= 0 { reserve.ranking.end() }
     }
 
     /// The index buckets that one call of ``maintain(at:)`` visits, about 350 items.
-    private static let reserveBuckets = 64
+    static let reserveBuckets = 64
 
     /// Does a step of the reserve's housekeeping, and returns true if more work is ready.
     mutating func tendReserve(at now: Instant) -> Bool {
         guard reserve.isInUse else { return false }
         stepRecount()
         chargeReserve()
-        return reserve.recount != nil || recallFromFlash(at: now)
+        return reserve.recount != nil || trimSecondCopies(at: now) || recallFromFlash(at: now)
     }
 
     private mutating func stepRecount() {
@@ -92,7 +95,7 @@ extension Store {
     static let recallLimit = 256
 
     /// True if protected values are on flash, where they went while they were not protected.
-    var hasProtectedReferences: Bool { reserve.isProtecting && reserve.counts.flashBytes > 0 }
+    var hasProtectedReferences: Bool { reserve.protectsAll && reserve.counts.flashBytes > 0 }
 
     /// Starts to read some of these values, and returns true if the search can continue at once.
     private mutating func recallFromFlash(at now: Instant) -> Bool {
@@ -120,16 +123,18 @@ extension Store {
 
     // MARK: Evicting
 
-    /// The steps of an unfinished count that precede each series of evictions.
+    /// The steps of an unfinished count or removal that precede each series of evictions.
     private static let stepsBeforeEvicting = 16
 
     /// Begins a series of evictions that is to free `count` slots.
-    mutating func beginEvictions(for count: Int) {
+    mutating func beginEvictions(for count: Int, at now: Instant) {
         guard reserve.isInUse else { return }
         reserve.allowance = Reserve.effort * max(count << slotShift, configuration.segmentBytes)
         // Maintenance may be a tick away, and uncounted items seem to fit, however many they are.
         for _ in 0..<Self.stepsBeforeEvicting { stepRecount() }
         chargeReserve()
+        rankReserved(at: now)
+        for _ in 0..<Self.stepsBeforeEvicting { trimSecondCopies(at: now) }
     }
 
     /// Finds the protected items of a segment that is to be evicted, and deducts the work.
@@ -140,7 +145,7 @@ extension Store {
         var offset = 0
         while offset < known.usedBytes {
             let layout = layout(at: ItemPosition(slot: slot, offset: offset))
-            if layout.isLive && reserve.covers(layout) && isServed(layout, at: now) {
+            if layout.isLive && reserve.protects(layout) && isServed(layout, at: now) {
                 found.count &+= 1
                 found.bytes &+= layout.bytes
             }

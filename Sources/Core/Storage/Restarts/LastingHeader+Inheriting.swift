@@ -1,4 +1,5 @@
 // Decides whose items a restarted node has found. The routing table then decides which are valid.
+public import Primitives
 
 extension LastingHeader {
     /// Returns the boot ID of the process that left these items, for a member of `cluster`.
@@ -13,6 +14,22 @@ extension LastingHeader {
     ///
     /// No cluster node reuses them either, until ``owner`` is set.
     public func markAsClustered() { owner = (.max, 0) }
+
+    /// Tells the shards if items are missing, and records that a crash would now lose some.
+    public func beginLoading(_ remains: inout [InheritedSegments]) {
+        for shard in remains.indices { remains[shard].isPartial = lacksItems }
+        lacksItems = true
+    }
+
+    /// Records that the cluster has admitted a process, with whatever items it has.
+    public func admit(_ bootID: UInt64, to cluster: UInt64) {
+        if owner != (cluster, bootID) { (owner, lacksItems) = ((cluster, bootID), false) }
+    }
+
+    /// Records the state of the items at the orderly stop of a process.
+    public func endLoading(_ loading: ItemLoading, of bootID: UInt64?) {
+        lacksItems = loading == .running || loading == .partial && owner.bootID != bootID
+    }
 
     /// Checks that the node has not run without this memory and saved newer items.
     ///

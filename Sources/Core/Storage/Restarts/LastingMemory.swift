@@ -128,6 +128,8 @@ public struct LastingHeader {
         case slotBytes
         // This word is 0 in memory that only releases up to 0.5.0 have used.
         case isServing
+        // So are these two; the second counts only in a saved file.
+        case lacksItems, ordinarySegments
         // The following words change while the process runs.
         case limitBytes = 16
         case sinceBoot, date, slotEnd, cluster, bootID, flushDue, isMarked
@@ -194,6 +196,18 @@ public struct LastingHeader {
     public var isServing: Bool {
         get { self[.isServing] != 0 }
         nonmutating set { self[.isServing] = newValue ? 1 : 0 }
+    }
+
+    /// True if some of the owner's backed-up items may be missing.
+    public var lacksItems: Bool {
+        get { self[.lacksItems] != 0 }
+        nonmutating set { self[.lacksItems] = newValue ? 1 : 0 }
+    }
+
+    /// The number of segments at the end of a saved file that have no backed-up items.
+    public var ordinarySegments: Int {
+        get { Int(clamping: self[.ordinarySegments]) }
+        nonmutating set { self[.ordinarySegments] = UInt64(newValue) }
     }
 
     /// The cluster ID and the boot ID of the process that stored the items; 0 for a standalone

@@ -122,7 +122,13 @@ extension Store {
 
     /// Indexes the next segment that was read from disk; false if there is none.
     mutating func takeArrival(at now: Instant, isStopping: Bool) -> Bool {
-        switch source.nextArrival() {
+        let arrival = source.nextArrival()
+        // This follows the arrival, so that the end of the file brings the final state.
+        if loading == .running, case let state = source.savedReserve(), state != .running {
+            reopening?.awaitsReserved = false
+            if state == .partial { reserve.lacksItems = true }
+        }
+        switch arrival {
         case .later: return false
         case .segment(let slot):
             counts.slots += Int(info(slot).pointee.runCount)
@@ -131,7 +137,7 @@ extension Store {
         case .damaged:
             // Invalidate all loaded items by raising the minimum version above all of theirs.
             let bound = reopening?.bound ?? .lowest
-            reopening = nil
+            (reopening, reserve.lacksItems) = (nil, true)
             minVersion = max(minVersion, Version(value: bound.value + 1))
         }
         return true

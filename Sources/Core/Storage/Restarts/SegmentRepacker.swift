@@ -1,5 +1,5 @@
 // Loads saved items into memory with another geometry or shard count: after a change of `-m` or
-// `-t`, or from an older layout.
+// `-t`, or from an older layout. A stopping node uses it to save its backed-up items apart.
 //
 // Versions and flush bounds only compare within one shard. So the flushes of each old shard are
 // applied while its items are copied, and the new shards start without bounds and with a version
@@ -104,18 +104,33 @@ public struct SegmentRepacker {
 
     /// The number of TTL classes that share a segment, so that few segments are left partly filled.
     private static let classesPerGroup = 16
-    /// The number of TTL groups, including one for items that never expire.
-    private static let groupCount = TTLClass.count / classesPerGroup + 1
+    /// The number of TTL groups, including one for items that never expire and one for references.
+    private static let groupCount = TTLClass.count / classesPerGroup + 2
 
     private let records: SavedRecords
     private let target: Target
     /// The unfinished segment of each shard and TTL group.
     private var open: [Filling?]
+    /// The prefixes that decide which items are copied, and whether those have one of them.
+    private var choice: (prefixes: Reserve, areCovered: Bool)?
 
     /// Creates a repacker for the segments of the shards that wrote `records`.
     public init(_ records: SavedRecords, to target: Target) {
         (self.records, self.target) = (records, target)
         open = Array(repeating: nil, count: target.shape.shardCount * Self.groupCount)
+    }
+
+    /// Returns the most segments that the items of `count` segments can take.
+    public static func segmentLimit(for count: Int, in shape: LastingShape) -> Int {
+        // A segment is at least half full when the next item does not fit.
+        2 * count + shape.shardCount * groupCount
+    }
+
+    /// Copies only the items that have one of the prefixes from now on, or only the others.
+    public mutating func choose(_ prefixes: [[UInt8]], covered areCovered: Bool) {
+        var reserve = Reserve()
+        _ = reserve.adopt(prefixes)
+        choice = (reserve, areCovered)
     }
 
     /// Copies the valid items of a segment whose bytes are at `start`.
@@ -125,12 +140,14 @@ public struct SegmentRepacker {
         _ segment: SavedSegment, at start: UnsafeMutableRawPointer, now: Instant
     ) -> Bool {
         var (offset, rest) = (0, Int(segment.info.liveItems))
+        let (prefixes, areCovered) = choice ?? (Reserve(), false)
         while rest > 0 {
             let item = ItemLayout(start + offset)
             guard let bytes = item.bytes(within: segment.usedBytes - offset) else { break }
             offset += bytes
             guard item.isLive, item.version.value <= segment.info.maxVersion else { continue }
             rest -= 1
+            guard prefixes.covers(item) == areCovered else { continue }
             if item.expiry.hasPassed(at: now) || records.isFlushed(item, shard: segment.shard) {
                 continue
             }
@@ -157,7 +174,10 @@ public struct SegmentRepacker {
             deliver(run)
             return true
         }
-        let group = (Int(source.ttlClass) + Self.classesPerGroup - 1) / Self.classesPerGroup
+        let group =
+            source.holdsReferences
+            ? Self.groupCount - 1
+            : (Int(source.ttlClass) + Self.classesPerGroup - 1) / Self.classesPerGroup
         let place = shard * Self.groupCount + group
         if let filling = open[place], Int(filling.info.usedBytes) + bytes > geometry.segmentBytes {
             deliver(filling)

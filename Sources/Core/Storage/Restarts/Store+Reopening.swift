@@ -21,13 +21,15 @@ struct Reopening {
     /// The segments, coldest first; they are loaded from the end.
     var slots: ArraySlice<UInt32>
     /// Keys that were changed since the process began.
-    var changed: KeyFilter
+    var changed: ChangedSinceStart
     /// The sequence number of the last loaded segment.
     ///
     /// It decreases, so that the colder segments, which load later, are evicted first.
     var sequence = Self.firstSequence
     /// True while more segments are being read from disk.
     var awaitsMore = false
+    /// True until all segments that may have reserved items are loaded.
+    var awaitsReserved = true
     /// An upper bound on the versions of the previous process.
     var bound = Version.lowest
     /// True if the remaining segments must not be used, and are only freed.
@@ -36,15 +38,9 @@ struct Reopening {
     /// The starting value of `sequence`; segments sealed by this process get higher numbers.
     static let firstSequence: UInt64 = 1 << 50
 
-    /// The shard's bytes for each bit of `changed`; more keys change while a large shard loads.
-    private static let bytesPerBit = 128
-    private static let bitLimit = 1 << 28
-
     init(_ slots: [UInt32], shareBytes: Int) {
         self.slots = slots[...]
-        var bits = KeyFilter.bitCount
-        while bits < min(shareBytes / Self.bytesPerBit, Self.bitLimit) { bits *= 2 }
-        changed = KeyFilter(bitCount: bits)
+        changed = ChangedSinceStart(shareBytes: shareBytes)
     }
 
     /// True if nothing is left to load.
@@ -61,6 +57,8 @@ public struct InheritedSegments: Sendable {
     var liveItems = 0
     /// True if more segments will arrive from disk.
     var awaitsMore = false
+    /// True if the previous process has not left all its reserved items.
+    var isPartial = false
     /// The number of items discarded because the previous process ended before loading them.
     public fileprivate(set) var discardedItems = 0
 }
@@ -138,6 +136,11 @@ extension Store {
     /// True while the previous process's items are loading, so key changes must be recorded.
     public var isReopening: Bool { reopening != nil }
 
+    /// The state of the previous process's reserved items.
+    public var loading: ItemLoading {
+        reopening?.awaitsReserved == true ? .running : reserve.lacksItems ? .partial : .complete
+    }
+
     /// Takes over the previous process's segments, which ``maintain(at:)`` then loads, hottest
     /// first.
     ///
@@ -163,6 +166,7 @@ extension Store {
             shareBytes: hasItems ? configuration.shareBytes : 0)
         reopening?.awaitsMore = remains.awaitsMore
         reopening?.bound = latestVersion
+        reserve.lacksItems = remains.isPartial || remains.discardedItems > 0
         if flushes == nil {
             // Reset the flush number, so that the shard fetches the cluster-wide flushes again. It
             // needs them to check items from other nodes.
@@ -174,14 +178,18 @@ extension Store {
 
     /// Records that a key may have changed, which makes the previous process's item stale.
     @inline(__always)
-    public mutating func noteChange(_ hash: KeyHash) {
-        if reopening != nil { noteChangeWhileReopening(hash) }
+    public mutating func noteChange(_ key: RawSpan, _ hash: KeyHash) {
+        if reopening != nil { noteChangeWhileReopening(key, hash) }
     }
 
-    private mutating func noteChangeWhileReopening(_ hash: KeyHash) {
-        reopening?.changed.insert(hash)
-        // Stop loading, because a full Bloom filter would reject nearly half of the other items.
-        if reopening?.changed.isFull == true { dropAllUnread(.tooManyChanges) }
+    private mutating func noteChangeWhileReopening(_ key: RawSpan, _ hash: KeyHash) {
+        let isReserved = key.withUnsafeBytes { reserve.covers(key: $0) }
+        reopening?.changed.insert(hash, isReserved: isReserved)
+        guard reopening?.changed.isFull == true else { return }
+        // Loading is now worthwhile only for the reserved items.
+        let sparesReserved =
+            reserve.isInUse && loading == .running && reopening?.changed.isExact == true
+        if !sparesReserved { dropAllUnread(.tooManyChanges) }
     }
 
     // MARK: Ranking segments
@@ -239,7 +247,7 @@ extension Store {
     /// Preserves a segment for the next process without indexing it, marking stale items as dead.
     func keep(_ slot: UInt32, at now: Instant) {
         let left = info(slot).pointee
-        if reopening?.changed.count != 0 {
+        if reopening?.changed.isEmpty == false {
             var (offset, rest, kept) = (0, Int(left.liveItems), UInt32(0))
             while rest > 0 {
                 let layout = layout(at: ItemPosition(slot: slot, offset: offset))
@@ -313,7 +321,9 @@ extension Store {
         if layout.options.contains(.dead) { return false }
         if layout.isLive && layout.version.value <= left.maxVersion {
             rest -= 1
-            let isChanged = reopening?.changed.contains(KeyHash(of: layout.key.bytes)) ?? false
+            let isChanged =
+                reopening?.changed.contains(
+                    KeyHash(of: layout.key.bytes), isReserved: reserve.covers(layout)) ?? false
             if isServed(layout, at: now) && !isChanged { return true }
         }
         layout.options.insert(.dead)
@@ -359,7 +369,10 @@ extension Store {
     /// Gives up the items that are not loaded yet; the steps of loading then free their segments.
     private mutating func dropAllUnread(_ reason: LoadingLoss) {
         guard reopening?.isDiscarding == false else { return }
-        if reopening?.isOver == false { source.reportLoss(reason) }
+        if reopening?.isOver == false {
+            source.reportLoss(reason)
+            if loading == .running { reserve.lacksItems = true }
+        }
         if reopening?.awaitsMore == true { source.refuseArrivals() }
         reopening?.awaitsMore = false
         reopening?.isDiscarding = true
@@ -368,6 +381,8 @@ extension Store {
     mutating func drop(_ slot: UInt32) {
         let info = info(slot)
         counts.evictions &+= UInt64(info.pointee.liveItems)
+        // While the reserve protects, no segment with one of its items is dropped.
+        if loading == .running, !reserve.isProtecting { reserve.lacksItems = true }
         reset(slot, ttlClass: 0, state: .open, runCount: Int(info.pointee.runCount))
         freeSegment(slot)
     }

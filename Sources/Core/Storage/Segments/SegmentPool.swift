@@ -147,10 +147,10 @@ public struct SegmentPool: Sendable {
     /// The size up to which reserved items are not evicted.
     public var reserveLimitBytes: Int { limitBytes * reservePercent / 100 }
 
-    /// Adds to the size of the reserved items, and returns true if that is below their limit.
-    public mutating func chargeReserve(_ bytes: Int) -> Bool {
+    /// Adds to the size of the reserved items, and returns the share of them that fits its limit.
+    public mutating func chargeReserve(_ bytes: Int) -> Double {
         reservedBytes += bytes
-        return reservedBytes < reserveLimitBytes
+        return min(1, Double(reserveLimitBytes) / Double(max(1, reservedBytes)))
     }
 
     // MARK: Slots

@@ -226,7 +226,7 @@ extension Store {
         let (before, isSegment) = (counts.slots, count == configuration.geometry.segmentSlots)
         if isSegment { sealEnded(at: now) }
         var asked = before
-        beginEvictions(for: count)
+        beginEvictions(for: count, at: now)
         noteSnapshotReads(at: now)
         repeat {
             // Keep one spare segment, because eviction and compaction copy items into it. Keep one
@@ -298,7 +298,7 @@ extension Store {
     /// store with flash keeps its spares, without which eviction would drop values.
     mutating func releaseSomething(at now: Instant) -> Bool {
         let before = counts.slots
-        beginEvictions(for: configuration.geometry.segmentSlots)
+        beginEvictions(for: configuration.geometry.segmentSlots, at: now)
         noteSnapshotReads(at: now)
         while spareSlots.count <= flash.spares && freeSomething(at: now) {
             if counts.slots < before { return true }

@@ -1,5 +1,6 @@
 // A store's raw memory. The caller reserves it, and only this module knows its layout.
 internal import CIntrinsics
+public import Primitives
 
 /// The addresses of one shard's memory, held as integers so that they are `Sendable`.
 ///
@@ -89,10 +90,12 @@ public struct SegmentSource: Sendable {
     public var request: @Sendable (_ count: Int, SlotRequest) -> UInt32?
     /// Returns true if the store holds clearly more than the other shards.
     public var exceedsShare: @Sendable () -> Bool = { false }
-    /// Adds to the size of the node's reserved items, and returns true if they fit their share.
-    public var chargeReserve: @Sendable (_ bytes: Int) -> Bool = { _ in false }
+    /// Adds to the size of the reserved items, and returns the share of them that fits its limit.
+    public var chargeReserve: @Sendable (_ bytes: Int) -> Double = { _ in 0 }
     /// Returns the next segment read back from disk, if any.
     public var nextArrival: @Sendable () -> Arrival = { .over }
+    /// Returns whether all saved segments that may have reserved items have arrived.
+    public var savedReserve: @Sendable () -> ItemLoading = { .complete }
     /// Declines all further segments from disk.
     public var refuseArrivals: @Sendable () -> Void = {}
     /// Reports that the store discards items of the previous process.

@@ -31,7 +31,7 @@ extension DataLoop {
         if isClustered {
             countClientKeys(lookups)
             if oneHop.sampler.passes(count) { sampleClientKeys() }
-            if batch.hasValues, lookups > 0 { sampleWrites() }
+            if batch.hasValues { sampleWrites(hasOwnKeys: lookups > 0) }
             if sharesMemory, count > 1 { prefetchCopies() }
         }
         for position in 0..<count { execute(batch.entries + position) }

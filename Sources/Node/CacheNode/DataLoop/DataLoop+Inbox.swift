@@ -102,6 +102,7 @@ extension DataLoop {
         case .startOffline:
             router.stopAwaitingFirstTable()
             if number == 0 { acceptor.beginServing() }
+        case .expectBackups(let list): router.expect(backups: list)
         case .evictAll:
             // Unlike `flush_all`, this lets an heir of the memory accept older items from others.
             for shard in 0..<shards.count { shards.withShard(shard) { $0.flush([]) } }

@@ -4,6 +4,7 @@ internal import DataPlane
 internal import HotKeys
 internal import MemcacheProtocol
 internal import NodeControl
+internal import NodeTransport
 internal import Placement
 internal import Primitives
 internal import Routing
@@ -91,20 +92,46 @@ extension DataLoop {
     }
 }
 
-// MARK: Duplicate writes
+// MARK: Writes
 
 extension DataLoop {
-    /// Shows the batch's writes of sampled keys to ``DuplicateWrites``, before they are executed.
+    /// Shows the batch's writes to ``DuplicateWrites`` and ``SessionWatch`` before they run.
     @inline(never)
-    func sampleWrites() {
+    func sampleWrites(hasOwnKeys: Bool) {
+        guard hasOwnKeys || shared.cluster?.guest == nil else { return }
         let mask = shared.health.writeMask
         for entry in batch.entries..<batch.entries + batch.count
-        where entry.pointee.hash.value & mask == 0 {
-            guard entry.pointee.verb == .set || entry.pointee.verb == .metaSet else { continue }
+        where entry.pointee.verb.hasDataBlock {
+            if entry.pointee.key.count >= SessionKeys.shortestKey { sampleSession(entry) }
+            guard entry.pointee.hash.value & mask == 0,
+                entry.pointee.verb == .set || entry.pointee.verb == .metaSet
+            else { continue }
             switch entry.pointee.step {
             case .command(let local), .binary(let local): sampleWrite(entry, local)
             default: break
             }
+        }
+    }
+
+    @inline(never)
+    private func sampleSession(_ entry: UnsafeMutablePointer<BatchEntry>) {
+        let (key, connection) = (entry.pointee.key, windows[Int(entry.pointee.window)].connection)
+        // A member has seen the writes that it forwards, and knows how its clients connect.
+        guard !connection.pointee.isMember, !router.isBackedUp(key),
+            let match = SessionKeys.match(key) ?? matchAddedSession(entry)
+        else { return }
+        shared.cluster?.samples.record(
+            match, entry.pointee.hash, isFromGuest: connection.pointee.isPeer, at: now.instant)
+    }
+
+    private func matchAddedSession(_ entry: UnsafeMutablePointer<BatchEntry>) -> SessionKeys.Match?
+    {
+        guard entry.pointee.verb == .add else { return nil }
+        switch entry.pointee.step {
+        case .command(let local), .binary(let local):
+            let value = received(entry, local.command, local.lineStart).value
+            return SessionKeys.match(added: entry.pointee.key, value: value)
+        default: return nil
         }
     }
 

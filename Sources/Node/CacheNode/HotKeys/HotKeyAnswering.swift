@@ -112,7 +112,6 @@ struct HotKeyAnswering {
             // Compute this here, so that it does not hold up the event loop that replies.
             if question.isForStatus, let topology = shared.topology {
                 shared.health.worstLoss(in: topology)
-                shared.findUnprotectedSessions(in: topology)
             }
             request.complete(
                 HotKeyReport(accounts, question) { shared.hotKeys.name($0) })

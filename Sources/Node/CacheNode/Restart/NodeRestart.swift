@@ -136,8 +136,7 @@ struct NodeRestart {
         shared.shards.handOver(to: &record, keepsMemory: keepsMemory, at: shared.clock.now)
         guard !keepsMemory, let memory = shared.shards.file else { return record }
         if shared.configuration.memoryFile == ServiceManager.name { manager?.removeMemory() }
-        record.memory = memory.convert(
-            shared.segmentsToSave(memory), from: shared.shards.pool, shared.clock)
+        record.memory = memory.convert(shared.segmentsToSave(memory), from: shared.shards.pool)
         record.items = record.memory == nil ? .lost : .reloaded
         return record
     }

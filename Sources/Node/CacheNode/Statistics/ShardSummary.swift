@@ -19,7 +19,8 @@ struct ShardSummary: Sendable {
     var backupsEvictedAt: Int64?
     /// The sequence number up to which all prefix flushes have had their items removed.
     var sweptFlush = UInt64.max
-
+    /// The state of the inherited backed-up items; nil until the loop has reported.
+    var loading: ItemLoading?
 }
 
 /// A thread-safe copy of the statistics of one event loop's shards, updated on every tick.
@@ -46,11 +47,13 @@ extension NodeShared {
         let former = summaries[loop].value
         let second = now.nanoseconds / 1_000_000_000
         let isAging = former.agedAt.map { second - $0 >= Self.agingSeconds } ?? true
+        summary.loading = .complete
         summary.agedAt = isAging ? second : former.agedAt
         summary.oldestSeconds = isAging ? 0 : former.oldestSeconds
         shards.access.forEach(of: loop, among: configuration.threads) { shard in
             summary.statistics.add(ShardStatistics(of: &shard))
             summary.sweptFlush = min(summary.sweptFlush, shard.sweptFlush)
+            summary.loading = max(summary.loading ?? .complete, shard.store.loading)
             if isAging {
                 summary.oldestSeconds = max(
                     summary.oldestSeconds, shard.store.oldestSeconds(at: now))
@@ -64,12 +67,8 @@ extension NodeShared {
         }
         summary.youngEvictions = (count, period)
         let reserve = summary.statistics.reserve
-        // If nearly the whole cache is backed up, its old items must make room like any others.
-        let isExpected =
-            (reserve.bytes - reserve.flashBytes) * 4 > store.liveBytes * 3
-            && store.evictedSeconds >= Self.youngSeconds
         let hasEvicted = reserve.evictions > former.statistics.reserve.evictions
-        summary.backupsEvictedAt = hasEvicted && !isExpected ? second : former.backupsEvictedAt
+        summary.backupsEvictedAt = hasEvicted ? second : former.backupsEvictedAt
         summaries[loop].value = summary
     }
 }

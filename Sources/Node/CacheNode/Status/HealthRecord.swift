@@ -20,8 +20,8 @@ final class HealthRecord: Sendable {
     private let mask = Atomic<UInt64>(0)
     /// The costliest loss under the latest table for which it was computed.
     private let loss = Mutex<(epoch: UInt64, value: WorstLoss?)?>(nil)
-    /// The sessions without a backup that the latest status request has found.
-    let unprotectedSessions = Mutex<[SessionKeys.Match]>([])
+    /// True if the disk could not take the items that a stop would save.
+    let lacksRoomToSave = Atomic(false)
 
     /// The bits that are 0 in the hash of a key whose writes are to be recorded.
     var writeMask: UInt64 { mask.load(ordering: .relaxed) }

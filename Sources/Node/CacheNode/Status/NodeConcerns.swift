@@ -23,6 +23,8 @@ struct NodeConcerns: OptionSet, Sendable {
     static let duplicateWrites = Self(rawValue: 1_024)
     static let fullMemory = Self(rawValue: 16_384)
     static let evictsBackups = Self(rawValue: 1 << 20)
+    static let slowDisk = Self(rawValue: 1 << 21)
+    static let smallSaveDisk = Self(rawValue: 1 << 22)
     static let badServerList = Self(rawValue: 1 << 30)
     // These four describe how clients connect, and are no problems by themselves.
     static let remoteClients = Self(rawValue: 2_048)
@@ -50,6 +52,7 @@ extension NodeConcerns {
         if shared.shards.flash.map({ $0.problem != nil }) ?? (shared.configuration.flash != nil) {
             insert(.badFlash)
         }
+        if shared.health.lacksRoomToSave.load(ordering: .relaxed) { insert(.smallSaveDisk) }
         let exposed = ProtectedMode.exposed(shared.listeners, shared.configuration)
         let isOpen = shared.listeners.contains { !$0.isLocal }
         let isLoginOptional = shared.transition.allowsAnonymous
@@ -72,7 +75,12 @@ extension NodeConcerns {
         if cluster.guest?.serverListFault.withLock({ $0 }) != nil { insert(.badServerList) }
         let (isFull, disk) = cluster.metrics.withLock { ($0.problems.isDiskFull, $0.problems.disk) }
         if isFull { insert(.fullDisk) }
-        if disk != .working { insert(disk == .full ? .diskOnReserve : .failingDisk) }
+        switch disk {
+        case .working: break
+        case .slow: insert(.slowDisk)
+        case .full: insert(.diskOnReserve)
+        case .failing: insert(.failingDisk)
+        }
         let now = shared.clock.now
         if let second = shared.summaries.compactMap(\.value.backupsEvictedAt).max(),
             now.nanoseconds / 1_000_000_000 - second < NodeShared.youngSeconds,

@@ -48,13 +48,21 @@ extension StatusFacts {
         }
     }
 
-    /// The advice to back up sessions, which is no warning because they may be stored elsewhere.
+    /// The most prefixes that the status advises at a time.
+    private static let advisedPrefixLimit = 4
+
+    private var unprotectedSessions: ArraySlice<SessionKeys.Match> {
+        (cluster?.problems.unprotectedSessions ?? []).prefix(Self.advisedPrefixLimit)
+    }
+
+    /// The warnings about sessions that the cluster has not backed up by itself.
     var sessionAdvice: [StatusCheck] {
         unprotectedSessions.map { match in
-            StatusCheck(
-                finding: "Keys that look like \(match.framework)'s sessions have no backup.",
-                advice: "If they exist only in the cache, a failure logs their users out.",
-                command: Self.command(for: match))
+            .warning(
+                "Keys that look like \(match.framework)'s sessions have no backup.",
+                "A failure logs their users out. Behind near nodes or one address they get a backup"
+                    + " by themselves. Otherwise set auto-backup to off, or run:",
+                run: Self.command(for: match))
         }
     }
 
@@ -72,28 +80,5 @@ extension StatusFacts {
     private static func command(for match: SessionKeys.Match) -> String {
         let pattern = BackupPattern(match.prefix).description
         return "backup \(pattern.contains("%") ? "--encoded " : "")\(quoted(pattern))"
-    }
-}
-
-extension NodeShared {
-    /// The maximum number of prefixes that the status advises at a time.
-    private static let advisedPrefixLimit = 4
-
-    /// Searches this node's sample of keys for sessions without a backup, in a few milliseconds.
-    func findUnprotectedSessions(in topology: Topology) {
-        var counts: [SessionKeys.Match: Int] = [:]
-        let list = topology.ring.backups
-        if whyUsageIsUnknown == nil, topology.members.count > 1 {
-            usage.forEachKey { key in
-                guard let match = SessionKeys.match(key), !list.contains(key.bytes) else { return }
-                counts[match, default: 0] += 1
-            }
-        }
-        let found = counts.sorted {
-            $0.value != $1.value
-                ? $0.value > $1.value : $0.key.prefix.lexicographicallyPrecedes($1.key.prefix)
-        }
-        let advised = found.prefix(Self.advisedPrefixLimit).map(\.key)
-        health.unprotectedSessions.withLock { $0 = advised }
     }
 }

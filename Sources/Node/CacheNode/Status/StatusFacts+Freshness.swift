@@ -45,11 +45,11 @@ extension StatusFacts {
                 "\(dropped) With this command, each stop or crash of a node costs its share of the"
                     + " items instead, as with memcached:", run: "after-outage auto")
         case .backups:
-            .ok(
+            .warning(
                 "Backed-up keys can keep a stale value after an outage.",
-                "\(dropped) Back up only keys that exist in the cache alone.")
+                "\(dropped) Use near nodes, or back up only keys that exist in the cache alone.")
         case .failover:
-            .ok(
+            .warning(
                 "Clients that fail over can read stale values while a node is down.",
                 "`kiln after-outage forget` prevents that. \(price)")
         }

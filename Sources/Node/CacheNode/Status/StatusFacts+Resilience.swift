@@ -41,6 +41,13 @@ extension StatusFacts {
             + warn(
                 of: .diskOnReserve, "The data directory's disk has no free space on",
                 "Free some. The node can vote only while the space that it reserved lasts.")
+            + warn(
+                of: .slowDisk, "The data directory's disk is slow on",
+                "A write takes over a second. Failovers and flushes take longer, and rebalancing"
+                    + " waits while the leader's disk is slow.")
+            + warn(
+                of: .smallSaveDisk, "The disk is too small to save the items on",
+                "A stop would lose some of them. Free some space at save-to.")
     }
 
     /// Returns a warning if the loss of some machine would leave too few voters that can vote.

@@ -55,8 +55,6 @@ struct StatusFacts {
     var lastLoss: (text: String, unixSeconds: Int64)?
     /// The hot keys, the most requested first; nil if detection is off.
     var hotKeys: [HotKey]?
-    /// The keys that look like a framework's sessions, and have no backup.
-    var unprotectedSessions: [SessionKeys.Match] = []
 }
 
 extension StatusFacts {
@@ -87,7 +85,6 @@ extension StatusFacts {
         unixSeconds = Int(shared.clock.reading.unixSeconds)
         lastLoss = cluster?.problems.lastLoss ?? shared.shards.file?.loss.withLock { $0 }
         if report != nil { worstLoss = topology.flatMap(shared.health.worstLoss) }
-        unprotectedSessions = shared.health.unprotectedSessions.withLock { $0 }
         nodes = loads.compactMap { id, load in
             guard let table, let index = id.flatMap(table.topology.memberIndex) else {
                 // Any other node is a guest, or has left the table since it was asked.

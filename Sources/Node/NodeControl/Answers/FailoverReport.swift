@@ -19,6 +19,7 @@ package struct FailoverReport: Equatable, Sendable {
             case nil, .setting: nil
             case .noLeader: "this node knows no leader"
             case .pausedRebalancing: "rebalancing is paused"
+            case .slowDisk: "the disk is slow"
             case .tooFewVoters: "fewer than three voters are serving"
             case .rationed(let names):
                 "a recent early removal rules out another for \(Self.list(names))"

@@ -1,6 +1,9 @@
 // Carries the event loops' samples of client keys to the control thread, and the quota back.
 package import ClientLearning
+internal import ControlPlane
 internal import NodeTransport
+package import Placement
+package import Primitives
 internal import Synchronization
 
 /// The keys that a node's event loops have sampled since the control thread last took them.
@@ -18,8 +21,13 @@ package final class SharedSamples: Sendable {
     }
 
     private let state: Mutex<State>
+    /// The sessions without a backup that the loops have seen.
+    let sessions: Mutex<SessionWatch>
 
-    init(loops: Int) { state = Mutex(State(rates: Array(repeating: (0, 0), count: loops))) }
+    init(loops: Int, backsUpSessions: Bool) {
+        state = Mutex(State(rates: Array(repeating: (0, 0), count: loops)))
+        sessions = Mutex(SessionWatch(isOn: backsUpSessions))
+    }
 
     /// The number of keys per second that each busy loop should sample.
     package var quotaPerLoop: Int {
@@ -51,5 +59,15 @@ package final class SharedSamples: Sendable {
         return ClientSample(
             keys: keys.flatMap(\.unpacked), connections: keys.flatMap(\.connections), keyRate: rate,
             forwardedRate: forwardedRate)
+    }
+
+    /// Turns the automatic backup of sessions on or off.
+    package func backUpSessions(_ isOn: Bool) { sessions.withLock { $0.isOn = isOn } }
+
+    /// Records that a session without a backup was stored; `hash` is that of its key.
+    package func record(
+        _ match: SessionKeys.Match, _ hash: KeyHash, isFromGuest: Bool, at now: Instant
+    ) {
+        sessions.withLock { $0.record(match, hash, isFromGuest: isFromGuest, at: now) }
     }
 }

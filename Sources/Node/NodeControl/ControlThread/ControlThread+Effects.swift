@@ -17,7 +17,12 @@ extension ControlThread {
 
     private func carryOut(_ effect: ControlPlaneInstance.Effect) {
         switch effect {
-        case .persist(let persistence): disk?.add(.persist(persistence))
+        case .persist(let persistence):
+            disk?.add(.persist(persistence))
+            if instance.isDiskSlow || instance.raft.leader == nil {
+                disk?.postponeRehearsal(at: now)
+            }
+        case .probeDisk: disk?.rehearse(at: now)
         case .remember(let identity):
             cluster.clusterID.store(identity.cluster, ordering: .releasing)
             disk?.add(.remember(identity))

@@ -152,6 +152,12 @@ extension ControlThread {
         case .beginCrossing: "the crossing to another placement of keys has begun"
         case .endCrossing: "the crossing to another placement of keys is complete"
         case .backUp(let added, let removed): Self.backupChange(adding: added, removing: removed)
+        case .backUpSessions(let added, let removed):
+            Self.backupChange(adding: added, removing: removed)
+                + (added.isEmpty ? ", because no key has it" : ", because the keys are sessions")
+        case .resumeBackups(let node): "\(name(of: node)) is back, and keeps its backups"
+        case .backup(let report, let owner) where report.status == .resumed:
+            "\(name(of: owner)) has sent its returning backup node the changed items"
         case .backupRoles(let leaving):
             leaving.isEmpty
                 ? "all nodes that own keys can be backup nodes"
@@ -309,7 +315,7 @@ extension Event {
             case .discardItems(_, .keep, hidingAt: nil): .member
             case .flush, .flushPrefixes, .discardItems, .discardAll, .raiseGuestLimit: .flush
             case .newEpoch, .followMode, .tell, .answer, .afterOutage, .backUp, .backup,
-                .backupRoles, .failOver, .listWitnesses:
+                .backUpSessions, .resumeBackups, .backupRoles, .failOver, .listWitnesses:
                 .cluster
             case .pin, .unpin: .hotKey
             case .lock: .lock

@@ -5,6 +5,7 @@ internal import Placement
 internal import Primitives
 internal import Routing
 internal import SWIM
+internal import Synchronization
 
 // MARK: Backups
 
@@ -55,6 +56,7 @@ extension ControlThread {
                 line.add("items", count.items)
                 line.add("copies", count.items - count.missing)
                 line.add("is_default", SessionKeys.defaultPrefixes.contains(prefix))
+                line.add("is_automatic", instance.state.automaticBackups.prefixes.contains(prefix))
                 return line
             })
         json.add("is_member", topology.lists(instance.id, bootID: instance.identity.bootID))
@@ -76,6 +78,17 @@ extension ControlThread {
                 return line
             })
         return json
+    }
+
+    /// Proposes to back up the sessions that this node has seen, or to retire an unused prefix.
+    func backUpSessions() {
+        guard now < cluster.lease.end else { return }
+        let protection = cluster.metrics.withLock { $0.problems.protection }
+        let (state, id, isLeader) = (instance.state, instance.id, instance.isLeader)
+        let change = cluster.samples.sessions.withLock { [now] in
+            $0.nextChange(of: state, protection, at: id, isLeader: isLeader, at: now)
+        }
+        if let change { submit(change) }
     }
 
     /// The warning about a `--backup` that the cluster's list lacks.

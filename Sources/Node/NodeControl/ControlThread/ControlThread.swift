@@ -117,6 +117,7 @@ final class ControlThread {
         }
         inheritEvents(cluster.restart.events.withLock { exchange(&$0, with: []) })
         carryOut(effects)
+        step(.loading(node.upkeep.loading))
         step(.dated(unixMilliseconds: node.clock.wallMicroseconds / 1_000))
     }
 
@@ -168,6 +169,7 @@ final class ControlThread {
         last.care = now
         watchLoops()
         expireLinks()
+        if !isResting || instance.loading == .running { step(.loading(node.upkeep.loading)) }
         if isResting, now.nanoseconds - last.reports.nanoseconds < Self.restNanoseconds {
             return
         }
@@ -185,6 +187,7 @@ final class ControlThread {
         following.tend(self)
         cluster.restart.note(instance.state.addresses, of: instance.id)
         publishMetrics()
+        backUpSessions()
         reportStart()
     }
 
@@ -236,6 +239,7 @@ final class ControlThread {
         for mail in cluster.mailbox.takeAll() {
             switch mail {
             case .persisted: step(.persisted)
+            case .diskProbed(let duration): step(.diskProbed(duration))
             case .diskFull:
                 node.logger.error(
                     """

@@ -59,6 +59,8 @@ final class GuestThread {
 
     private func run() {
         let began = now
+        let expected = BackupList(memory?.known?.backups ?? [])
+        for loop in 0..<node.loopCount { node.send(.expectBackups(expected), loop: loop) }
         // The flush of a client that has gone must still reach the cluster.
         while loopsLeft != 0 || relay.isBusy {
             tend()
@@ -184,9 +186,10 @@ final class GuestThread {
     }
 
     private func remember(_ members: [Member], of source: UInt64, answeredAt: [Int]) {
-        let known = KnownCluster(
+        var known = KnownCluster(
             source, members: members, servers: access.settings.servers,
             answeredAt: answeredAt)
+        known.backups = (tables.topology?.ring.backups.prefixes ?? memory?.known?.backups) ?? []
         memory?.store(known, node.logger)
     }
 

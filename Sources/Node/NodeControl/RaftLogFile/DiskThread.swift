@@ -8,6 +8,8 @@ internal import Synchronization
 /// The state of the disk under a node's data directory.
 package enum DiskCondition: Equatable, Sendable {
     case working
+    /// Writes take a second or more.
+    case slow
     /// Only the reserved space is left.
     case full
     /// A write has failed or hangs, for this reason.
@@ -19,14 +21,15 @@ final class DiskThread: Sendable {
     enum Work: Sendable {
         case persist(RaftInstance.Persistence)
         case remember(Identity)
-        case rehearse
+        /// A trial write, which was ordered at this time.
+        case rehearse(ContinuousClock.Instant)
         case end
     }
 
     /// The interval between trial writes, which cost an idle node one sync each.
     private static let rehearsalInterval = Interval.seconds(10)
-    /// The time after which a write counts as hung; an election cannot wait half as long.
-    private static let hangTime = Interval.seconds(5)
+    /// The time after which a trial write counts as hung; it may be queued behind slow ones.
+    private static let hangTime = Interval.seconds(10)
 
     private struct Health {
         var condition = DiskCondition.working
@@ -62,19 +65,28 @@ final class DiskThread: Sendable {
     /// Orders a trial write if one is due, and returns what is known about the disk.
     func check(at now: Instant) -> DiskCondition {
         let (condition, isDue) = health.withLock { health -> (DiskCondition, Bool) in
-            if let since = health.waitingSince {
-                let isHung = now - since >= Self.hangTime
-                return (isHung ? .failing("a write hangs") : health.condition, false)
-            }
             let due = health.nextRehearsal ?? now + Self.rehearsalInterval
             health.nextRehearsal = due
-            guard now >= due else { return (health.condition, false) }
-            health.nextRehearsal = now + Self.rehearsalInterval
-            health.waitingSince = now
-            return (health.condition, true)
+            let isHung = health.waitingSince.map { now - $0 >= Self.hangTime } ?? false
+            return (isHung ? .failing("a write hangs") : health.condition, now >= due)
         }
-        if isDue { add(.rehearse) }
+        if isDue { rehearse(at: now) }
         return condition
+    }
+
+    /// Orders a trial write, unless one is waiting.
+    func rehearse(at now: Instant) {
+        let isNew = health.withLock { health in
+            defer { health.waitingSince = health.waitingSince ?? now }
+            health.nextRehearsal = now + Self.rehearsalInterval
+            return health.waitingSince == nil
+        }
+        if isNew { add(.rehearse(.now)) }
+    }
+
+    /// Postpones the next trial write, which would delay the log of a slow disk.
+    func postponeRehearsal(at now: Instant) {
+        health.withLock { $0.nextRehearsal = now + Self.rehearsalInterval }
     }
 
     private struct Disk: ~Copyable {
@@ -109,7 +121,9 @@ final class DiskThread: Sendable {
                             reserve(context, andTry: false)
                         }
                     case .remember(let identity): try context.disk?.directory.store(identity)
-                    case .rehearse: reserve(context, andTry: true)
+                    case .rehearse(let start):
+                        reserve(context, andTry: true)
+                        cluster.post(.diskProbed(.now - start))
                     case .end: return
                     }
                 } catch {

@@ -1,7 +1,7 @@
 // Cluster metrics, which the control thread publishes ten times a second for other threads.
 package import ControlPlane
 internal import NodeTransport
-internal import Placement
+package import Placement
 internal import Primitives
 internal import Raft
 internal import SWIM
@@ -92,6 +92,8 @@ package struct Problems: Sendable {
     package var quarantined: [String] = []
     /// The protection of the backed-up keys; nil if the cluster backs up none.
     package var protection: Protection?
+    /// The sessions that have no backup, although no operator has decided so.
+    package var unprotectedSessions: [SessionKeys.Match] = []
     /// The timing of a failover.
     package var failover = FailoverReport()
     /// The time until which ``failover`` is reused, unless ``protection`` changes.
@@ -104,6 +106,9 @@ extension Problems {
     fileprivate mutating func reviewClients(_ control: ControlThread) {
         let outages = control.instance.topology.map { OutageProtection($0, control) }
         (unprotectedKeys, staleRisk) = (outages?.warning, outages?.risk)
+        unprotectedSessions = control.cluster.samples.sessions.withLock {
+            $0.unprotected(in: control.instance.state)
+        }
         let book = control.instance.state.addresses
         let members = control.instance.topology?.members ?? []
         hidingAfterOutage = members.filter { book.dropsWrites(at: $0.id) }.map(\.name)
@@ -180,11 +185,13 @@ extension ClusterMetrics {
 extension ControlThread {
     /// Returns the disk's condition, and logs it if it has changed.
     fileprivate func checkDisk(after previous: DiskCondition) -> DiskCondition {
-        guard instance.hasDisk, let condition = disk?.check(at: now) else { return .working }
+        guard instance.hasDisk, var condition = disk?.check(at: now) else { return .working }
+        if condition == .working, instance.isDiskSlow { condition = .slow }
         guard condition != previous else { return condition }
         let text =
             switch condition {
             case .working: "takes writes again"
+            case .slow: "is slow: a write has taken over a second, which delays failovers"
             case .full: "has no free space: free some before this node's reserve runs out"
             case .failing(let reason): "fails, so this node may be unable to vote: \(reason)"
             }

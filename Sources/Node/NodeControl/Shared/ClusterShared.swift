@@ -53,6 +53,8 @@ package enum ControlMail: Sendable {
     case loopsAcknowledged
     /// A loop's link to that member closed or timed out.
     case linkClosed(NodeID)
+    /// A trial write has taken this long.
+    case diskProbed(Duration)
     /// The progress of a hand-off on this node.
     case handOff(HandOffReport)
     /// The state of this node's backup.
@@ -149,7 +151,8 @@ package final class ClusterShared: Sendable {
     ) throws(NodeError) {
         self.guest = guest
         ranges = RangeStatistics(loops: loops)
-        samples = SharedSamples(loops: loops)
+        samples = SharedSamples(
+            loops: loops, backsUpSessions: configuration.resilience.backsUpSessions)
         outages = SharedOutages(
             directory: configuration.guest?.owedDeletesDirectory ?? configuration.dataDirectory)
         self.configuration = configuration

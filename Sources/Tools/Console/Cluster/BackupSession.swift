@@ -165,8 +165,10 @@ public struct BackupSession {
     }
 
     /// Describes the backups; with `waitingSeconds`, only once all items are sent and counted.
+    ///
+    /// A wait fails if some items have no backup, unless it `acceptsMissing` ones.
     public func report(
-        waitingSeconds: Int?, _ client: inout MemcachedClient
+        waitingSeconds: Int?, acceptsMissing: Bool = false, _ client: inout MemcachedClient
     ) throws(ConsoleError) -> ClusterReport {
         let clock = ContinuousClock()
         let end = clock.now + .seconds(waitingSeconds ?? Self.applyingSeconds)
@@ -186,6 +188,9 @@ public struct BackupSession {
             protectedSince =
                 isCurrent && state.isDone && state.isMember ? protectedSince ?? clock.now : nil
             let isSteady = protectedSince.map { clock.now - $0 >= Self.steadyTime } ?? false
+            if waitingSeconds != nil, isSteady, !state.isProtected, !acceptsMissing {
+                throw .unprotected(reason: Self.lack(state))
+            }
             if waitingSeconds == nil ? isCurrent : isSteady {
                 return try ClusterReport(
                     .backup, addingFindings(to: reply, &client), server: server)
@@ -222,18 +227,18 @@ public struct BackupSession {
         return state.isProtected || state.isDone
     }
 
-    /// Waits until all backed-up keys are protected, for at most the default time.
+    /// Waits until all backed-up items that fit are protected, for at most the default time.
     func awaitProtection() throws(ConsoleError) {
         var client = try MemcachedClient(administering: server)
-        _ = try report(waitingSeconds: Self.defaultWaitSeconds, &client)
+        _ = try report(waitingSeconds: Self.defaultWaitSeconds, acceptsMissing: true, &client)
     }
 
     private static func lack(_ state: BackupAnswer) -> String {
         guard state.isMember else { return "this node has not joined the cluster yet" }
         if let warning = state.sharingOwner?.warning { return warning }
         if state.isProtected { return "backed-up keys are still moving or being counted" }
-        return state.owners.contains { $0.backupNode == nil }
-            ? BackupAnswer.needsNode
-            : "only \(BackupAnswer.percent(state.protectedShare)) of the keys are protected"
+        if state.owners.contains(where: { $0.backupNode == nil }) { return BackupAnswer.needsNode }
+        let share = "only \(BackupAnswer.percent(state.protectedShare)) of the keys are protected"
+        return ([share] + state.owners.compactMap(\.warning).prefix(1)).joined(separator: ": ")
     }
 }

@@ -157,7 +157,7 @@ struct ServeStart {
         "disable-flush-all", "disable-dumping", "disable-watching", "tls-cert", "tls-key",
         "tls-ca", "tls-verify", "tls-min-version", "tls-ciphers", "peer-tls-cert", "peer-tls-key",
         "peer-tls-ca", "peer-tls-mode", "tls-mode", "auth-mode", "backup-reserve",
-        "wildcard-delete", "fill-wait",
+        "auto-backup", "wildcard-delete", "fill-wait",
     ]
 
     /// Validates the reloaded settings, logs what changed, and returns the new configuration.

@@ -45,23 +45,13 @@ struct ClusterPlan {
     /// A converted cluster keeps its behaviour, and is only told of them.
     var recommendedSettings: [Scope: [Setting]] {
         var settings: [Scope: [Setting]] = [
-            .nodes: [
-                Setting("save-to", "/var/lib/kiln/items"),
-                Setting("save-timeout", "\(saveSeconds)"), Setting("keep-vote", "true"),
-            ]
+            .nodes: [Setting("save-to", "/var/lib/kiln/items"), Setting("keep-vote", "true")]
         ]
         // This is for the nodes that forward most requests; many clients time out after 1 s.
         let wait = Setting("interruption-wait", "900", comment: "ms; below the clients' timeout")
         if clients == .nearNodes { settings[.nearNodes] = [wait] }
         if clients == .balancer { settings[.nodes]?.append(wait) }
         return settings
-    }
-
-    /// The time in which a disk that writes 50 MiB a second saves a full node.
-    private var saveSeconds: Int {
-        let limit = settings[.nodes]?.values(of: "memory-limit").last
-        let bytes = limit.flatMap { Mebibytes(argument: $0) }?.bytes ?? Self.defaultMebibytes << 20
-        return min(10 + (bytes >> 20) / 50, NodeConfiguration.saveRange.upperBound)
     }
 
     /// All scopes that settings can have, from the widest.

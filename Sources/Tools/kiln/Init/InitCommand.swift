@@ -140,6 +140,7 @@ struct InitCommand: ParsableCommand {
         plan.settings = plan.recommendedSettings
         plan.settings[.nodes, default: []].insert(contentsOf: memory, at: 0)
         plan.settings[.nodes, default: []] += prefixes.map(ClusterPlan.backup)
+        if noBackup { plan.settings[.nodes, default: []].append(Setting("auto-backup", "off")) }
         try plan.validate()
         try output.create(plan)
         return NextSteps(directory: output, plan: plan)

@@ -236,6 +236,8 @@ enum InstallScript {
             if answer=$(ask backup --wait 2>&1); then return; fi
             case $answer in
             *'no key is backed up'* | *'no cluster yet'*) ;;
+            # Waiting makes no room, and the next node may be getting more memory.
+            *'had no room'*) echo "$answer" >&2 ;;
             *) fail "$unit has restarted, but wait before you go on to the next node: $answer" ;;
             esac
         }

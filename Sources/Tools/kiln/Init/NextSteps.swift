@@ -227,7 +227,7 @@ struct NextSteps {
             notes.append("With fewer than three nodes, losing one machine can stop the cluster.")
         }
         if !hasBackups {
-            notes.append("No keys are backed up. For sessions, see `kiln backup --help`.")
+            notes.append("No keys are backed up at first. For sessions, see `kiln backup --help`.")
         }
         if hasDefaultBackups { notes += Self.defaultBackups }
         notes.append(
@@ -244,7 +244,8 @@ struct NextSteps {
         }
         return ["These sessions are backed up, so that they survive the loss of a machine:"]
             + prefixes + [
-                "Without a majority of the nodes, these keys give errors instead of misses.",
+                "The cluster also backs up sessions with other prefixes, once it has seen some.",
+                "Without a majority of the nodes, reads of these keys wait instead of missing.",
                 "To decline, run `kiln init` with --no-backup. Do so for Django's cached_db.",
                 "Rate limits can be backed up too, but they grow with the visitors' addresses.",
             ]

@@ -23,7 +23,7 @@ enum SettingUse {
                 "save-to", "save-timeout", "keep-vote", "backup-reserve", "flash", "flash-min-size",
                 "join", "advertise", "known-as", "peer-listen", "cluster-key-file", "peer-tls-cert",
                 "peer-tls-key", "peer-tls-ca", "peer-tls-mode", "weight", "zone", "range-splits",
-                "voters", "drain-timeout", "ignore-stopped-nodes",
+                "voters", "drain-timeout", "ignore-stopped-nodes", "auto-backup",
             ] + ClusterPlan.foundingOptions
         ),
         (

@@ -2,10 +2,12 @@
 
 import Coherence
 import ControlPlane
+import DataPlane
 import Placement
 import Primitives
 import Raft
 import Routing
+import Storage
 
 /// A node's state that survives restarts, and its running process.
 final class ClusterNode {
@@ -31,6 +33,8 @@ final class ClusterNode {
     var process: ClusterProcess?
     /// True if the disk rejects further writes.
     var isDiskFull = false
+    /// The time that a drill adds to every sync.
+    var syncDelay: Int64 = 0
     /// The number of times the node's clock has leapt.
     var leaps = 0
     /// The voters in the node's configuration when its last process ended.
@@ -75,9 +79,10 @@ final class ClusterNode {
 final class ClusterProcess {
     /// A write that has not been synced yet.
     struct Write {
+        enum Purpose { case log, identity, probe }
+
         var number: Int
-        /// True if the control plane is waiting for this write.
-        var isAwaited: Bool
+        let purpose: Purpose
     }
 
     let bootID: UInt64
@@ -118,7 +123,8 @@ final class ClusterProcess {
     var proposedHandOffs: (epoch: UInt64, count: Int) = (0, 0)
     /// Writes that are not on disk yet.
     var writes: [Write] = []
-    var isSyncing = false
+    /// The start of the running sync, if any.
+    var syncBegan: Int64?
     /// True while a drill keeps syncs from completing, or new tables from reaching the loops.
     var (isDiskHeld, areTablesHeld) = (false, false)
 
@@ -140,4 +146,6 @@ final class ClusterProcess {
     var isLeader: Bool { control.raft.role.kind == .leader }
     var shards: [ClusterShard] { memory.shards }
     var leases: ReadLeaseTable { memory.leases }
+    /// The state of the inherited items in all shards.
+    var loading: ItemLoading { shards.reduce(.complete) { max($0, $1.shard.store.loading) } }
 }

@@ -44,6 +44,7 @@ enum ClusterSimulation {
             try cluster.drillFailover()
             // The drills expect that no item is lost by itself.
             guard !options.hasFlash else { return report(on: &cluster, violation: nil) }
+            try cluster.slowAllDisks()
             try cluster.loseMachines()
             // The other drills run without backups.
             guard !options.hasBackups else { return report(on: &cluster, violation: nil) }

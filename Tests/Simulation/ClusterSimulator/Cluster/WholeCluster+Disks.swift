@@ -31,7 +31,7 @@ extension WholeCluster {
         var number = 0
         for write in node.files.writes(persistence) { number = node.machine.disk.write(write) }
         node.writtenIndex = persistence.lastIndex(after: node.writtenIndex)
-        sync(through: number, isAwaited: true, on: node, process)
+        sync(through: number, for: .log, on: node, process)
     }
 
     mutating func remember(
@@ -40,7 +40,12 @@ extension WholeCluster {
         guard node.hasDisk, !node.isDiskFull else { return }
         try judgeVote(identity, of: node)
         let number = node.machine.disk.write(.replace(ClusterNode.identityFile, identity.framed))
-        sync(through: number, isAwaited: false, on: node, process)
+        sync(through: number, for: .identity, on: node, process)
+    }
+
+    mutating func probeDisk(of node: ClusterNode, _ process: ClusterProcess) {
+        sync(
+            through: node.machine.disk.write(.replace("probe", [])), for: .probe, on: node, process)
     }
 
     /// Checks that a replacement disk regains its vote only after it has every entry committed
@@ -53,19 +58,20 @@ extension WholeCluster {
     }
 
     private mutating func sync(
-        through number: Int, isAwaited: Bool, on node: ClusterNode, _ process: ClusterProcess
+        through number: Int, for purpose: ClusterProcess.Write.Purpose, on node: ClusterNode,
+        _ process: ClusterProcess
     ) {
-        process.writes.append(ClusterProcess.Write(number: number, isAwaited: isAwaited))
+        process.writes.append(ClusterProcess.Write(number: number, purpose: purpose))
         beginSync(on: node, process)
     }
 
     /// Starts a sync of all writes so far, unless one is already running.
     private mutating func beginSync(on node: ClusterNode, _ process: ClusterProcess) {
-        guard !process.isSyncing, let last = process.writes.last else { return }
-        process.isSyncing = true
+        guard process.syncBegan == nil, let last = process.writes.last else { return }
+        process.syncBegan = world.now
         world.schedule(
             .synced(machine: node.index, bootID: process.bootID, write: last.number),
-            after: disks.within(Machine.syncTime) * node.machine.diskFactor)
+            after: disks.within(Machine.syncTime) * node.machine.diskFactor + node.syncDelay)
     }
 
     mutating func synced(
@@ -85,10 +91,16 @@ extension WholeCluster {
         }
         world.coverage.add(.syncs)
         node.machine.disk.sync(through: write)
-        process.isSyncing = false
+        let duration = world.now - (process.syncBegan.take() ?? world.now)
         let done = process.writes.filter { $0.number <= write }
         process.writes.removeAll { $0.number <= write }
-        for write in done where write.isAwaited { try step(.persisted, on: index) }
+        for write in done {
+            switch write.purpose {
+            case .log: try step(.persisted, on: index)
+            case .probe: try step(.diskProbed(.nanoseconds(duration)), on: index)
+            case .identity: break
+            }
+        }
         if node.process === process { beginSync(on: node, process) }
     }
 }

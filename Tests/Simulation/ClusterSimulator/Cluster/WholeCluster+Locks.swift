@@ -19,6 +19,10 @@ extension WholeCluster {
     mutating func lockClientActs(_ number: Int, _ sequence: Int) {
         guard lockers[number].sequence == sequence, !isStopped else { return }
         if let step = lockers[number].step { return giveUp(step, number) }
+        // Behind the locks' entries, each change of the table would take three slow syncs.
+        guard nodes[0].syncDelay == 0 else {
+            return world.schedule(.lockClient(number, sequence: sequence), after: 1_000_000_000)
+        }
         guard lockers[number].token != 0 else { return acquire(number) }
         guard lockers[number].end > world.now else { return forget(number) }
         if lockers[number].renewals > 0 {

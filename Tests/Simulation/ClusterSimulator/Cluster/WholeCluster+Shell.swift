@@ -80,6 +80,7 @@ extension WholeCluster {
             after: havoc.within(0...Self.tickInterval))
         try carryOut(effects, on: node, process)
         takeOver(on: node, process)
+        try tellLoading(on: index)
         try step(.resolved(clientIP: "192.0.2.\(index + 1)"), on: index)
         if pool.reportsClients { try step(.clientWrote, on: index) }
     }
@@ -141,6 +142,7 @@ extension WholeCluster {
         case .persist(let persistence):
             try judgeProposals(persistence.entries, of: node, process)
             try persist(persistence, on: node, process)
+        case .probeDisk: probeDisk(of: node, process)
         case .remember(let identity): try remember(identity, on: node, process)
         case .sendDatagram(let message, let address):
             try send(message, from: node.index, to: address, isStream: false)
@@ -219,6 +221,8 @@ extension WholeCluster {
         case .tableChanged(_, .beginHandOff): world.coverage.add(.handOffsBegun)
         case .tableChanged(_, .switchHandOff): world.coverage.add(.handOffsSwitched)
         case .tableChanged(_, .switchQuickly): world.coverage.add(.quickReturns)
+        case .tableChanged(_, .backup(let report, _)) where report.status == .resumed:
+            world.coverage.add(.backupsResumed)
         case .tableChanged(_, .endHandOff): world.coverage.add(.handOffsEnded)
         case .tableChanged(_, .abortHandOff): world.coverage.add(.handOffsAborted)
         case .tableChanged(_, .beginCold): world.coverage.add(.coldBeginnings)

@@ -288,6 +288,7 @@ struct WholeCluster {
         }
         try payOwedFlushes(on: index)
         if nodes[index].guest != nil { return try tickGuest(nodes[index], action) }
+        try tellLoading(on: index)
         try step(.tick, on: index)
         try continueStop(of: index)
         if let process = nodes[index].process, process.bootID == bootID,

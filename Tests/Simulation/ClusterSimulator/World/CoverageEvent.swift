@@ -24,7 +24,7 @@ public enum CoverageEvent: Int, CaseIterable, Sendable {
     // Whole nodes: control plane.
     case tables, leases, leaselessRemovals, forgotten, flushes, flushesDone, renewals, votesGivenUp
     case strangersMet, leadersPaused, killsWhileForming, lastOwnersLeft
-    case fullDisks, splits, replications, emptiedDisks, evictions
+    case fullDisks, allDisksSlow, splits, replications, emptiedDisks, evictions
     case prefixFlushes, prefixFlushesDone, flushesForgotten, flushedCopies, tablesQueued
     // Whole nodes: loops and clients.
     case hits, misses, refusals, outcomesUnknown, clientsGaveUp, connectionsHeld, turnsInterrupted
@@ -57,6 +57,7 @@ public enum CoverageEvent: Int, CaseIterable, Sendable {
     case lateTables, weightsChanged, linksStalled, stragglers, killsInHandOffs, handOffsStalled
     // Whole nodes: restarts that keep items.
     case restartsWithItems, clustersStopped, memoryFilesReopened, savedItemsLoaded
+    case partialSaves
     case savedItemsRepacked, itemFilesRefused, changesWhileLoading, wrongHeirs, flushesMissed
     case flushFloods, keptInMemoryServed, keptOnDiskServed, keptWhileAwayServed, keptItemsDemanded
     // Whole nodes: following the clients.
@@ -86,9 +87,11 @@ public enum CoverageEvent: Int, CaseIterable, Sendable {
     case machinesLostInEvents, writesRepeated, deletesRepeated
     /// Clusters that were stopped in order, and started again without one of their nodes.
     case majoritiesStarted
+    /// Starts of all nodes, of which one loads slowly or has saved only a part.
+    case hamperedStarts
     // The fast failover
     case witnessesListed, earlyRemovals, failoversTimed, wrongAccusations, stallsOutlasted
-    case quickReturns, itemsRestored
+    case quickReturns, itemsRestored, backupsResumed
 }
 
 extension CoverageEvent {
@@ -131,6 +134,7 @@ extension CoverageEvent {
         .machinesLostWithBackups, .ownersLostWithWrites, .discardedKeysBackedUp,
         .backupNodesLagging,
         .machinesLostInEvents, .writesRepeated, .deletesRepeated, .majoritiesStarted,
+        .hamperedStarts,
     ]
 
     /// The events of a cluster with flash.
@@ -159,7 +163,8 @@ extension CoverageEvent {
         .snapshotsInstalled, .messagesEncoded, .suspicions, .deaths, .leaves, .joins, .tables,
         .leases, .leaselessRemovals, .forgotten, .flushes, .flushesDone, .renewals, .votesGivenUp,
         .prefixFlushes, .prefixFlushesDone, .flushesForgotten, .flushedCopies, .tablesQueued,
-        .fullDisks, .hits, .misses, .refusals, .outcomesUnknown, .clientsGaveUp, .connectionsHeld,
+        .fullDisks, .allDisksSlow, .partialSaves, .hits, .misses, .refusals, .outcomesUnknown,
+        .clientsGaveUp, .connectionsHeld,
         .linksAwaited, .readWindowsAwaited, .slowReads,
         .turnsInterrupted, .withheld, .ownersUnreachable, .forwards, .forwardsGivenUp,
         .linksDropped, .refusedBehind, .refusedExpired, .refusedWithheld, .refusedMoved,

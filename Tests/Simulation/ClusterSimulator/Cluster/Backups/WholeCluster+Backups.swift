@@ -21,7 +21,7 @@ struct BackupPlanning {
     var random: SeededGenerator
     /// The time at which an item was last evicted under each key, on any node.
     var evictedAt: [Int: Int64] = [:]
-    /// True in the drill, whose nodes must load their items while backed-up keys still wait.
+    /// True in the drill, whose nodes save all their items unless it decides otherwise.
     var isDrilling = false
 
     init(_ options: SimulationOptions) {
@@ -224,6 +224,10 @@ extension WholeCluster {
         for role in after.backup(of: bytes.span.bytes, hash)?.roles ?? []
         where role.bound < old?.role(of: role.node)?.bound ?? Version(epoch: epoch, counter: 0) {
             if let switched, switched.source == role.node || !after.topology.hasBackupRoles {
+                continue
+            }
+            if old?.suspended?.node == role.node {
+                try judgeResuming(role, for: key, in: after)
                 continue
             }
             // The target of a quick return counts its old items, which `judgeRestoring` checks.

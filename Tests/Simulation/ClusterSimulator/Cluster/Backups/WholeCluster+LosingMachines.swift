@@ -32,7 +32,11 @@ extension WholeCluster {
             try loseMachine(&values)
         }
         try loseMachineDuringEvent(&values)
-        if settings.stop.keepsVote { try stopAllAndStartMajority(&values) }
+        if settings.stop.keepsVote {
+            try stopAllAndStartMajority(&values)
+            try stopAllAndHamperOne(&values)
+        }
+        if options.failsOverFast { try stallAndLoseAnother(&values) }
         if backups.random.chance(permille: 500) { try delayBackupNode() }
         if backups.random.chance(permille: 350) { try loseOwnerWithWrite() }
         if backups.random.chance(permille: 300) { try loseReplyAndOwner() }
@@ -135,8 +139,10 @@ extension WholeCluster {
         throw Finding("a backed-up key's write waits for an owner", "key-\(key) stays unknown")
     }
 
-    mutating func expect(_ key: Int, toBe value: String?, at entry: Int) throws(Finding) {
-        let (read, reply) = try carryOut(.gets, key, at: entry, patience: Self.outagePatience)
+    mutating func expect(
+        _ key: Int, toBe value: String?, at entry: Int, patience: Int64 = outagePatience
+    ) throws(Finding) {
+        let (read, reply) = try carryOut(.gets, key, at: entry, patience: patience)
         if value == nil, reply == .miss { return }
         guard case .hit(let found, _) = reply, found == value else {
             throw Finding(

@@ -1,5 +1,6 @@
-// A drill for fixed machines: all nodes stop, in any order and at any pace, and all but one start
-// again. They must serve every backed-up item, and no deleted one may come back with the last node.
+// Drills for fixed machines: all nodes stop, in any order and at any pace, and start again. They
+// must serve every backed-up item, although one node stays away, loads slowly or has saved only a
+// part. No deleted item may come back with that node.
 import ControlPlane
 import Placement
 import Primitives
@@ -12,6 +13,8 @@ extension WholeCluster {
     ]
     /// The time after which the simulator would no longer start a stopped node by itself.
     private static let night: Int64 = 5_000_000_000
+    /// The time for which a read of a backed-up key waits for its item.
+    private static let loadingPatience: Int64 = 60_000_000_000
 
     /// Stops all nodes, starts all but one, and later that one.
     mutating func stopAllAndStartMajority(_ values: inout [Int: String]) throws(Finding) {
@@ -52,6 +55,33 @@ extension WholeCluster {
         for key in keys { try expect(key, toBe: values[key], at: absent.index) }
     }
 
+    /// Stops and starts all nodes, one of which saves only a part of its items or loads slowly.
+    mutating func stopAllAndHamperOne(_ values: inout [Int: String]) throws(Finding) {
+        let machines = Array(nodes)
+        guard settings.movesItems, machines.count > 2, values.count > 1,
+            try restoreSetup(of: machines), let hampered = backups.random.pick(machines)
+        else { return }
+        let keys = values.keys.sorted()
+        for key in keys { values[key] = try store(key, through: machines.map(\.index)) }
+        hampered.keeper.unsavedPermille = backups.random.pick([0, 500, 1_000])
+        try stopInAnyOrder(machines, gaps: [0...30_000_000])
+        world.note("drill: all nodes start again, and \(hampered.name) is hampered")
+        hampered.keeper.loadsSlowly = backups.random.chance(permille: 600)
+        for node in machines.shuffled(using: &backups.random) {
+            node.keeper.memoryFile = nil
+            try start(node.index)
+            try run(until: world.now + backups.random.within(0...200_000_000))
+        }
+        world.coverage.add(.hamperedStarts)
+        for key in keys {
+            let entry = backups.random.below(machines.count)
+            try expect(key, toBe: values[key], at: entry, patience: Self.loadingPatience)
+        }
+        try logOut(keys[0], &values, at: hampered.index)
+        _ = try awaitProtection()
+        for key in keys { try expect(key, toBe: values[key], at: hampered.index) }
+    }
+
     /// Undoes what the faults and the operator have left, and returns false if that is impossible.
     private mutating func restoreSetup(of machines: [ClusterNode]) throws(Finding) -> Bool {
         for node in machines {
@@ -65,12 +95,14 @@ extension WholeCluster {
         return try awaitProtection() != nil && isMissingNoDisk
     }
 
-    private mutating func stopInAnyOrder(_ machines: [ClusterNode]) throws(Finding) {
+    private mutating func stopInAnyOrder(
+        _ machines: [ClusterNode], gaps: [ClosedRange<Int64>] = stopGaps
+    ) throws(Finding) {
         isShuttingDown = true
         for node in machines.shuffled(using: &backups.random) {
             world.note("drill: \(node.name) stops for the night")
             try beginStop(of: node.index)
-            let gap = backups.random.pick(Self.stopGaps) ?? 0...0
+            let gap = backups.random.pick(gaps) ?? 0...0
             try run(until: world.now + backups.random.within(gap))
         }
         try run(atMost: ClusterSimulation.recovery) { _ in machines.allSatisfy { $0.process == nil }
@@ -94,7 +126,7 @@ extension WholeCluster {
         }
     }
 
-    private mutating func logOut(_ key: Int, _ values: inout [Int: String], at entry: Int)
+    mutating func logOut(_ key: Int, _ values: inout [Int: String], at entry: Int)
         throws(Finding)
     {
         let (delete, reply) = try carryOut(.delete, key, at: entry, patience: Self.outagePatience)

@@ -42,7 +42,7 @@ extension WholeCluster {
     }
 
     /// Waits until any owner could be removed early, and returns one; nil if that stays impossible.
-    private mutating func awaitFastFailover() throws(Finding) -> ClusterNode? {
+    mutating func awaitFastFailover() throws(Finding) -> ClusterNode? {
         if let leader, leaderControl?.topology?.ring.failsOverFast == false {
             try ask(.failOver(fast: true), at: leader)
         }
@@ -55,7 +55,7 @@ extension WholeCluster {
             case nil:
                 let owners = nodes.filter { table.owns($0.id) }
                 return owners.count > 1 && isMissingNoDisk ? accusing.pick(owners) : nil
-            case .rationed, .incompleteBackups: try awaitStableTable()
+            case .rationed, .incompleteBackups, .slowDisk: try awaitStableTable()
             case .setting, .noLeader, .pausedRebalancing, .tooFewVoters: return nil
             }
         }

@@ -1,5 +1,6 @@
 // The segment pool that the shards of a simulated process share.
 
+import Primitives
 import Storage
 import Synchronization
 
@@ -44,6 +45,9 @@ final class ClusterPool: Sendable {
             self.arrivals.withLock {
                 $0[shard].isEmpty ? .over : .segment($0[shard].removeFirst().slot)
             }
+        }
+        source.savedReserve = {
+            self.arrivals.withLock { $0[shard].isEmpty ? .complete : .running }
         }
         source.refuseArrivals = {
             self.arrivals.withLock {

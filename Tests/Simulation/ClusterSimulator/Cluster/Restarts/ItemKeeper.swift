@@ -11,6 +11,8 @@ struct ItemKeeper {
     var skipsFiles = false
     /// True if the next process takes as long as possible to load its items.
     var loadsSlowly = false
+    /// The share of the segments that the next save leaves out, if a drill has chosen it.
+    var unsavedPermille: Int?
     /// The segment size of the next process; changing it stands for another `-m` or `-t`.
     var segmentBytes = ClusterPages.leastSegmentBytes
     var memoryFile: ClusterPages?
@@ -59,7 +61,7 @@ struct OpenedItems {
     var header: LastingHeader? { pool.pages.head == 0 ? nil : pool.pages.header }
 
     /// Records for the next process which cluster and boot ID the items belong to.
-    func recordOwner(_ cluster: UInt64, bootID: UInt64) { header?.owner = (cluster, bootID) }
+    func recordOwner(_ cluster: UInt64, bootID: UInt64) { header?.admit(bootID, to: cluster) }
 
     /// The last prefix flush that all shards have recorded; read it before they are opened.
     var knownFlush: UInt64 { source == nil ? 0 : pool.pages.shape.knownFlush(in: pool.pages.head) }

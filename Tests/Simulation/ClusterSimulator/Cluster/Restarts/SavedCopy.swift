@@ -38,6 +38,7 @@ struct SavedCopy {
             for (segment, place) in segments {
                 remains[segment.shard].expect(segment)
                 guard let slot = pool.acquire(segment.slotCount, shard: segment.shard) else {
+                    target.header.lacksItems = true
                     break
                 }
                 target.segment(Int(slot))
@@ -57,7 +58,10 @@ struct SavedCopy {
                 acquire: { pool.acquire($0, shard: $1).map { ($0, target.segment(Int($0))) } },
                 deliver: { pool.deliver($0, at: $1) }))
         for (segment, place) in segments {
-            guard repacker.add(segment, at: pages.segment(place), now: now) else { break }
+            guard repacker.add(segment, at: pages.segment(place), now: now) else {
+                target.header.lacksItems = true
+                break
+            }
         }
         repacker.finish()
         return remains

@@ -40,6 +40,7 @@ extension WholeCluster {
         // was written by a process that its successor had overtaken, or was restored from a backup.
         if !keeping.chance(permille: 300) { node.keeper.saved = nil }
         guard let source = items.source else { return items }
+        items.header?.beginLoading(&items.remains)
         node.machine.clock = NodeClock(
             offset: clocks.sinceBoot - items.origin, driftPPM: node.machine.clock.driftPPM,
             at: world.now)
@@ -124,15 +125,22 @@ extension WholeCluster {
             node.keeper.loadsSlowly ? Self.slowestLoading : usual, clock(of: node.index)
         )
         node.keeper.loadsSlowly = false
-        let divisor: Int64 = backups.isDrilling ? 2 : 1
         return (0..<Self.shardsPerNode).map { index in
             let shard = ClusterShard(
                 index: index, in: items.pool,
                 remains: items.source == nil ? nil : items.remains[index],
                 checksFences: !has(.fencesIgnored))
-            if shard.isLoading { shard.loadSlowly(time / divisor, from: now) }
+            if shard.isLoading { shard.loadSlowly(time, from: now) }
             return shard
         }
+    }
+
+    /// Tells a control plane if its shards have loaded the backed-up items, or lack some.
+    mutating func tellLoading(on index: Int) throws(Finding) {
+        guard let process = nodes[index].process, process.loading != process.control.loading
+        else { return }
+        world.note("\(nodes[index].name)'s loading is \(process.loading)")
+        try step(.loading(process.loading), on: index)
     }
 
     // MARK: Stopping
@@ -144,6 +152,7 @@ extension WholeCluster {
         for shard in process.shards {
             while shard.shard.store.stepReopening(at: now, isStopping: true) {}
         }
+        header.endLoading(process.loading, of: process.bootID)
         guard node.keeper.saves else { return }
         node.keeper.saved = nil
         let owner = header.owner.bootID
@@ -155,10 +164,13 @@ extension WholeCluster {
         header.recordTime(clocks)
         // The time or the disk space may run out before all segments are written.
         let pages = process.items.pool.pages
-        let segments = pages.savableSegments.filter { _ in
-            !keeping.chance(permille: 100) || backups.isDrilling
-        }
+        let lost = node.keeper.unsavedPermille.take() ?? (backups.isDrilling ? 0 : 100)
+        let segments = pages.savableSegments.filter { _ in !keeping.chance(permille: lost) }
         node.keeper.saved = SavedCopy(segments, of: pages)
+        if segments.count < pages.savableSegments.count {
+            world.coverage.add(.partialSaves)
+            node.keeper.saved?.header.lacksItems = true
+        }
         world.note("\(node.name) saves \(segments.count) segments")
         if keeping.chance(permille: 400) {
             let least = ClusterPages.leastSegmentBytes

@@ -1,0 +1,49 @@
+// A drill: all disks are slow, as during a backup of shared storage, and the table has to change.
+import ControlPlane
+import Placement
+import Primitives
+
+extension WholeCluster {
+    private static let slowSync: Int64 = 2_000_000_000
+    /// The time after a pause or a flush from which the cluster must serve again.
+    private static let slowRecovery: Int64 = 10_000_000_000
+
+    /// Pauses a node or flushes, and demands that the other nodes serve while the disks stay slow.
+    mutating func slowAllDisks() throws(Finding) {
+        guard disks.chance(permille: 400), isMissingNoDisk else { return }
+        areClientsHeld = true
+        defer { areClientsHeld = false }
+        try awaitStableTable()
+        guard nodes.count > 1, let victim = disks.pick(Array(nodes)) else { return }
+        world.coverage.add(.allDisksSlow)
+        for node in nodes { node.syncDelay = Self.slowSync }
+        let pause = disks.chance(permille: 300) ? 0 : disks.within(300_000_000...1_500_000_000)
+        world.note("drill: all disks are slow, and \(victim.name) pauses \(pause / 1_000_000) ms")
+        if pause == 0 { try flush(nil, at: victim.index) }
+        victim.machine.pause(from: world.now, until: world.now + pause)
+        try run(until: world.now + pause + Self.slowRecovery)
+        // The victim may still wait for its admission, and a node that writes a snapshot at that
+        // moment loses its lease for one sync.
+        let entries = nodes.indices.filter { $0 != victim.index }
+        if try firstFailure(through: entries) != nil {
+            try run(until: world.now + Self.slowSync)
+            if let failure = try firstFailure(through: entries) {
+                throw Finding("slow disks do not stop a cluster", "\(failure); \(consensus)")
+            }
+        }
+        for node in nodes { node.syncDelay = 0 }
+        try run(until: world.now + Self.slowRecovery)
+        try awaitStableTable()
+    }
+
+    /// Writes and reads every key, and describes the first one for which that fails.
+    private mutating func firstFailure(through entries: [Int]) throws(Finding) -> String? {
+        for key in keys.indices {
+            let write = try carryOut(.set, key, at: entries[key % entries.count], seconds: 0)
+            let read = try carryOut(.gets, key, at: disks.pick(entries) ?? 0)
+            if write.reply == .done, case .hit = read.reply { continue }
+            return "\(write.operation.brief) is told \(write.reply), and a read \(read.reply)"
+        }
+        return nil
+    }
+}
