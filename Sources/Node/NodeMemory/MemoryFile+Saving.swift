@@ -107,9 +107,10 @@ extension MemoryFile {
         if !first.isWhole { saved.lacksItems = true }
         try writer.finish(head: UnsafeRawBufferPointer(copy))
         let milliseconds = (clock.now.nanoseconds - began.nanoseconds) / 1_000_000
-        let kind = items.choice?.includesOthers == false ? "backed-up items" : "items"
-        let progress = "\(writer.writtenBytes >> 20) of \(writer.wantedBytes >> 20) MiB"
-        logger.notice("saved \(progress) of \(kind) in \(milliseconds) ms")
+        let all = items.segments.reduce(0) { $0 + $1.segment.usedBytes }
+        let whole =
+            items.choice?.includesOthers == false ? "MiB of backed-up" : "of \(all >> 20) MiB of"
+        logger.notice("saved \(writer.writtenBytes >> 20) \(whole) items in \(milliseconds) ms")
         guard let shortage = writer.shortage else { return }
         let lost = items.choice != nil && !first.isWhole ? "backed-up" : "rarely read"
         logger.warning("some \(lost) items were not saved: \(shortage)")
@@ -138,7 +139,7 @@ extension MemoryFile {
         let records = SavedRecords(head: range.start, segments: items.segments.map(\.segment))
         var repacker = SegmentRepacker(records, to: target)
         repacker.choose(choice.prefixes, covered: backedUp)
-        for (segment, slot) in items.segments {
+        for (segment, slot) in items.segments where !writer.hasEnded() {
             guard let start = items.address(of: slot) else { continue }
             // The target never runs out of memory.
             _ = repacker.add(segment, at: start, now: clock.now)

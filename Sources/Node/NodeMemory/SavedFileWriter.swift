@@ -22,8 +22,8 @@ package final class SavedFileWriter {
     private var failure: SavedFile.Problem?
     /// The number of segments that are written.
     private(set) var count = 0
-    /// The size of the segments that are written, and of all that were to be.
-    private(set) var (writtenBytes, wantedBytes) = (0, 0)
+    /// Their size.
+    private(set) var writtenBytes = 0
     /// The reason why no more segments are written; nil while all are.
     private(set) var shortage: String?
 
@@ -56,12 +56,16 @@ package final class SavedFileWriter {
         try SavedFile.check(start.withUnsafeBytes { SavedFile.write(descriptor, $0, at: 0) })
     }
 
+    /// Returns true if nothing more will be written.
+    func hasEnded() -> Bool {
+        if shortage == nil, clock.now >= end { shortage = "--save-timeout has passed" }
+        return shortage != nil || failure != nil
+    }
+
     /// Writes a segment whose items are at `start`, and returns false if it is left out.
     @discardableResult
     func append(_ segment: SavedSegment, at start: UnsafeRawPointer?) -> Bool {
-        wantedBytes += segment.usedBytes
-        if shortage == nil, clock.now >= end { shortage = "--save-timeout has passed" }
-        guard shortage == nil, failure == nil else { return false }
+        guard !hasEnded() else { return false }
         let bytes = UnsafeRawBufferPointer(start: start, count: segment.usedBytes)
         let code =
             Self.hasRoom(descriptor, for: bytes.count)

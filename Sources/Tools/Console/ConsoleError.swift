@@ -43,6 +43,8 @@ public enum ConsoleError: Error, Equatable, Sendable {
     case wouldLoseItems(reason: String)
     /// The backed-up keys were not protected in time.
     case unprotected(reason: String)
+    /// Some backed-up items do not fit on their backup nodes.
+    case noRoomForBackups(reason: String)
     /// A node was not restarted in place; `reason` says why.
     case restartFailed(server: String, reason: String)
     /// A rolling restart has stopped after a node whose restart did `harm`.
@@ -77,7 +79,7 @@ public enum ConsoleError: Error, Equatable, Sendable {
         case .timedOut, .connectionLost, .unprotected: 75
         case .refused(_, let reply) where reply.hasSuffix("no leader"): 75
         case .drainHalted(_, .paused): 75
-        case .restartFailed, .restartDidHarm, .wouldLoseItems, .valueTooLarge: 1
+        case .restartFailed, .restartDidHarm, .wouldLoseItems, .valueTooLarge, .noRoomForBackups: 1
         case .drainHalted, .refused, .notKiln, .unexpectedReply, .streamFailed, .cannotWrite: 1
         }
     }
@@ -117,6 +119,7 @@ extension ConsoleError: CustomStringConvertible {
             "cannot find \(printable(server)) (\(reason)): check the name given to --server"
         case .noCredentials(let reason), .malformedCommands(let reason): reason
         case .unprotected(let reason): "the time is up: \(reason)"
+        case .noRoomForBackups(let reason): "\(reason). Give the nodes more memory, or back up less"
         case .loginRefused(let server, let user):
             "\(printable(server)) refused the login of \(printable(user)) (authentication failure):"
                 + " the password is wrong, or there is no such user"

@@ -11,17 +11,23 @@ import Testing
     private let node = Member.id(ofName: "a")
 
     init() throws {
-        state = try CoordinatorState(founding: 2, member("a"), RingSettings())
-        _ = state.apply(.join(member("b")))
+        state = try CoordinatorState(founding: 2, Self.current("a"), RingSettings())
+        _ = state.apply(.join(Self.current("b")))
+    }
+
+    private static func current(_ name: String) -> Member {
+        var member = member(name)
+        member.protocolVersion = SessionWatch.protocolVersion
+        return member
     }
 
     private func prefix(_ site: Int) -> [UInt8] { Array("site\(site):2::".utf8) }
 
-    private func store(_ count: Int, site: Int = 0, isFromGuest: Bool = true) throws {
+    private func store(_ count: Int, site: Int = 0, _ way: SessionWay = .fromGuest) throws {
         let key = prefix(site) + Array(repeating: UInt8(ascii: "a"), count: 64)
         let match = try #require(key.withUnsafeBytes(SessionKeys.match))
         for id in 0..<count {
-            watch.record(match, KeyHash(value: UInt64(id)), isFromGuest: isFromGuest, at: now)
+            watch.record(match, KeyHash(value: UInt64(id)), way, at: now)
         }
     }
 
@@ -57,7 +63,7 @@ import Testing
 
     @Test func aServerListGetsAdviceAndABalancerABackup() throws {
         for name in ["a", "b"] { _ = state.apply(.directClients(at: Member.id(ofName: name))) }
-        try store(20, isFromGuest: false)
+        try store(20, .fromClient)
         #expect(list().isEmpty && watch.unprotected(in: state).map(\.prefix) == [prefix(0)])
         _ = state.apply(.clientRouting(.anyNode))
         #expect(list() == [prefix(0)])
@@ -65,10 +71,26 @@ import Testing
 
     @Test func oneAddressNeedsEightIDs() throws {
         _ = state.apply(.directClients(at: node))
-        try store(7, isFromGuest: false)
+        try store(7, .fromClient)
         #expect(list().isEmpty)
-        try store(8, isFromGuest: false)
+        try store(8, .fromClient)
         #expect(list() == [prefix(0)])
+    }
+
+    @Test func anotherNodesClientsMatterOnlyIfTheyStoreTheseSessions() throws {
+        for name in ["a", "b"] { _ = state.apply(.directClients(at: Member.id(ofName: name))) }
+        try store(40, site: 0, .forwarded)
+        try store(40, site: 1, .forwarded)
+        try store(1, site: 1, .fromMember)
+        try store(31, site: 2, .forwarded)
+        try store(40, site: 3, .fromMember)
+        #expect(list() == [prefix(0)] && watch.unprotected(in: state).count == 3)
+    }
+
+    @Test func nothingIsAddedWhileAMemberRunsTheFormerRelease() throws {
+        _ = state.apply(.join(member("c")))
+        try store(2)
+        #expect(list().isEmpty && watch.unprotected(in: state).count == 1)
     }
 
     @Test func theOperatorsChoicesStand() throws {

@@ -1,10 +1,11 @@
-// Finds the sessions that have no backup among the keys that a node's clients and guests store.
+// Finds the sessions that have no backup among the keys that are stored at a node or through it.
 //
 // 1. A prefix counts once it has appeared with several IDs of its framework's form.
 // 2. It is backed up if its clients are guests, share one address, or use a balancer. A client
 //    with a server list drops writes, so a backup would let a session outlive its logout.
 // 3. A prefix that an operator has removed stays removed, and a part of the list is left to them.
 // 4. A new prefix has all backups sent again, so it waits until the present ones are complete.
+//    It also waits until all members record who has chosen a prefix.
 // 5. The leader removes an automatic prefix that has had no keys for a day.
 
 public import Placement
@@ -18,6 +19,10 @@ public struct SessionWatch: Sendable {
     private static let fewestIDs = 2
     /// The IDs at one address which a server list would hardly all have sent there.
     private static let fewestIDsAtOneAddress = 8
+    /// The IDs among which a server list would have made another member forward some.
+    private static let mostIDs = 32
+    /// The first peer protocol whose nodes keep ``AutomaticBackups``.
+    static let protocolVersion: UInt16 = 25
     /// The length of the list up to which prefixes are added.
     static let listLimit = BackupList.limit - 4
     /// The time after which a prefix without writes is forgotten.
@@ -30,8 +35,20 @@ public struct SessionWatch: Sendable {
     private struct Sighting: Sendable {
         let match: SessionKeys.Match
         var ids: [KeyHash] = []
-        var hasDirectClients = false
+        var ways: Set<SessionWay> = []
         var seenAt: Instant
+
+        /// Returns true if the sessions' clients have no server list, as far as `node` can tell.
+        func isSafe(at node: NodeID, _ addresses: AddressBook) -> Bool {
+            guard addresses.routing != .anyNode else { return true }
+            guard ways.contains(.fromClient) || ways.contains(.forwarded) else {
+                return ways.contains(.fromGuest)
+            }
+            // Other nodes may have clients of their own, which store no such sessions.
+            let isOnlyEntry = ways.contains(.forwarded) && !ways.contains(.fromMember)
+            return addresses.withClients == [node] && ids.count >= fewestIDsAtOneAddress
+                || isOnlyEntry && ids.count >= mostIDs
+        }
     }
 
     /// False if the operator has turned automatic backups off.
@@ -46,7 +63,7 @@ public struct SessionWatch: Sendable {
 
     /// Records that a session without a backup was stored; `hash` is that of its key.
     public mutating func record(
-        _ match: SessionKeys.Match, _ hash: KeyHash, isFromGuest: Bool, at now: Instant
+        _ match: SessionKeys.Match, _ hash: KeyHash, _ way: SessionWay, at now: Instant
     ) {
         if !sightings.contains(where: { $0.match == match }) {
             // Prefixes that appear once must not displace one that is in use.
@@ -59,9 +76,9 @@ public struct SessionWatch: Sendable {
         }
         guard let index = sightings.firstIndex(where: { $0.match == match }) else { return }
         sightings[index].seenAt = now
-        if !isFromGuest { sightings[index].hasDirectClients = true }
+        sightings[index].ways.insert(way)
         let ids = sightings[index].ids.count
-        if ids < Self.fewestIDsAtOneAddress, !sightings[index].ids.contains(hash) {
+        if ids < Self.mostIDs, !sightings[index].ids.contains(hash) {
             sightings[index].ids.append(hash)
         }
     }
@@ -91,13 +108,12 @@ public struct SessionWatch: Sendable {
         at now: Instant
     ) -> Request? {
         sightings.removeAll { now >= $0.seenAt.advanced(by: Self.memory) }
-        guard isOn, now >= nextProposal, protection?.isCopied != false else { return nil }
-        let addresses = state.addresses
-        let added = candidates(in: state).filter { sighting in
-            !sighting.hasDirectClients || addresses.routing == .anyNode
-                || addresses.withClients == [node]
-                    && sighting.ids.count >= Self.fewestIDsAtOneAddress
-        }.map(\.match.prefix).prefix(max(0, Self.listLimit - (protection?.prefixes.count ?? 0)))
+        guard isOn, now >= nextProposal, protection?.isCopied != false,
+            state.topology?.members.allSatisfy({ $0.protocolVersion >= Self.protocolVersion })
+                == true
+        else { return nil }
+        let added = candidates(in: state).filter { $0.isSafe(at: node, state.addresses) }
+            .map(\.match.prefix).prefix(max(0, Self.listLimit - (protection?.prefixes.count ?? 0)))
         let removed = retired(of: state, isLeader ? protection : nil, at: now)
         guard !added.isEmpty || !removed.isEmpty else { return nil }
         nextProposal = now.advanced(by: Self.proposalPause)

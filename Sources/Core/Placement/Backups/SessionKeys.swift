@@ -121,3 +121,12 @@ public struct SessionKeys: Sendable {
         return Match(framework: framework, prefix: Array(key[..<idStart]))
     }
 }
+
+/// The way by which the write of a session has reached a node.
+public enum SessionWay: Sendable {
+    case fromGuest, fromMember
+    /// From a client, for one of the node's own keys.
+    case fromClient
+    /// From a client, for another node's key.
+    case forwarded
+}

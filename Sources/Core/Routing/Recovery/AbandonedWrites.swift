@@ -78,7 +78,7 @@ extension Command {
         return meta.compareCAS != 0 && !meta.has("N")
     }
 
-    var isAdd: Bool { verb == .add || verb == .metaSet && meta.mode == UInt8(ascii: "E") }
+    public var isAdd: Bool { verb == .add || verb == .metaSet && meta.mode == UInt8(ascii: "E") }
 }
 
 extension ClusterRouter {

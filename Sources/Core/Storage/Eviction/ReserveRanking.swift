@@ -27,10 +27,12 @@ struct ReserveRanking {
 
     /// Returns an item's weighted idle time.
     func idleness(of layout: ItemLayout, isSecondCopy: Bool) -> Int {
-        let seconds = max(0, Int(review.second) - Int(layout.accessSecond))
+        // A scan gives old items a new version, and their copies must not pass for new sessions.
+        let isAgeUnknown = isSecondCopy && layout.version.writtenEpoch < layout.version.epoch
+        let seconds = max(
+            0, isAgeUnknown ? Int(UInt32.max) : Int(review.second) - Int(layout.accessSecond))
         // Items of the same second get an arbitrary order, so that some of them can be protected.
-        let fraction = Int(
-            truncatingIfNeeded: (layout.version.value &* 0x9E37_79B9_7F4A_7C15) >> 56)
+        let fraction = Int(KeyHash(of: layout.key.bytes).value >> 32 & 0xFF)
         let factor =
             isSecondCopy ? Self.secondCopyFactor : layout.wasFetched ? 1 : Self.unreadFactor
         return (seconds << 8 + fraction) * factor

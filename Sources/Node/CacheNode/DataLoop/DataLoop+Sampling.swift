@@ -116,21 +116,26 @@ extension DataLoop {
     @inline(never)
     private func sampleSession(_ entry: UnsafeMutablePointer<BatchEntry>) {
         let (key, connection) = (entry.pointee.key, windows[Int(entry.pointee.window)].connection)
-        // A member has seen the writes that it forwards, and knows how its clients connect.
-        guard !connection.pointee.isMember, !router.isBackedUp(key),
+        guard !router.isBackedUp(key),
             let match = SessionKeys.match(key) ?? matchAddedSession(entry)
         else { return }
-        shared.cluster?.samples.record(
-            match, entry.pointee.hash, isFromGuest: connection.pointee.isPeer, at: now.instant)
+        let way: SessionWay =
+            switch entry.pointee.step {
+            case _ where connection.pointee.isMember: .fromMember
+            case _ where connection.pointee.isPeer: .fromGuest
+            case .elsewhere: .forwarded
+            default: .fromClient
+            }
+        shared.cluster?.samples.record(match, entry.pointee.hash, way, at: now.instant)
     }
 
     private func matchAddedSession(_ entry: UnsafeMutablePointer<BatchEntry>) -> SessionKeys.Match?
     {
-        guard entry.pointee.verb == .add else { return nil }
         switch entry.pointee.step {
         case .command(let local), .binary(let local):
-            let value = received(entry, local.command, local.lineStart).value
-            return SessionKeys.match(added: entry.pointee.key, value: value)
+            let write = received(entry, local.command, local.lineStart)
+            guard write.command.pointee.isAdd else { return nil }
+            return SessionKeys.match(added: entry.pointee.key, value: write.value)
         default: return nil
         }
     }

@@ -66,8 +66,8 @@ package final class SharedSamples: Sendable {
 
     /// Records that a session without a backup was stored; `hash` is that of its key.
     package func record(
-        _ match: SessionKeys.Match, _ hash: KeyHash, isFromGuest: Bool, at now: Instant
+        _ match: SessionKeys.Match, _ hash: KeyHash, _ way: SessionWay, at now: Instant
     ) {
-        sessions.withLock { $0.record(match, hash, isFromGuest: isFromGuest, at: now) }
+        sessions.withLock { $0.record(match, hash, way, at: now) }
     }
 }

@@ -189,7 +189,7 @@ public struct BackupSession {
                 isCurrent && state.isDone && state.isMember ? protectedSince ?? clock.now : nil
             let isSteady = protectedSince.map { clock.now - $0 >= Self.steadyTime } ?? false
             if waitingSeconds != nil, isSteady, !state.isProtected, !acceptsMissing {
-                throw .unprotected(reason: Self.lack(state))
+                throw .noRoomForBackups(reason: Self.lack(state))
             }
             if waitingSeconds == nil ? isCurrent : isSteady {
                 return try ClusterReport(
