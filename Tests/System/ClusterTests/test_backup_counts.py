@@ -32,7 +32,9 @@ def test_items_that_the_backup_node_refuses_are_not_protected(recommended):
         with node.connect() as client:
             assert client.set(keys[0], b"x" * 1_500_000) == b"STORED"
         wait_until(lambda: counts(node) == {"session:*": (4, 3)}, lambda: f"one copy is missing: {counts(node)}")
-        state = protect(node)
+        waited = backup(node, "--wait")
+        assert waited.returncode == 1 and "only 75 % of the keys are protected: n1 had no room" in waited.stderr
+        state = node.verb("backup")
         assert (state["is_protected"], round(state["protected_share"], 2)) == (False, 0.75)
         assert "n1 had no room for 1 of n0's items" in backup(node).stdout
         wait_until(lambda: "do not fit on n1" in str(node.verb("status")), "the status names the node")

@@ -75,6 +75,8 @@ def test_the_advice_cures_a_pause_a_dead_node_and_unprotected_keys(recommended, 
         read_until(cluster, unknown_hash, routing="by-key")
         await_problem(node, "freshness", "stale values")
         run_advice(node, "after-outage")
+        await_problem(node, "freshness", "fail over")
+        node.verb("after-outage forget")
         await_health(node)
 
 

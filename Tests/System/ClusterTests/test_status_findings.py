@@ -156,7 +156,7 @@ def test_advice_about_stale_values_states_its_price(monkeypatch: pytest.MonkeyPa
         screen = run_kiln("status", "--server", node.name).stdout
         assert max(map(len, screen.splitlines())) <= 100, screen
         node.verb("after-outage auto")
-        await_finding(node, "ok freshness", "after-outage forget", "empty the whole cache")
+        await_finding(node, "warning freshness", "after-outage forget", "empty the whole cache")
 
 
 @pytest.mark.parametrize(("days", "code", "words"), [(3, 1, "A certificate of"), (30, 0, "no password and TLS")])

@@ -1,12 +1,14 @@
 """All machines from `kiln init` stop in order, and any majority starts again with every session."""
 
 import itertools
+import resource
 import time
 
 import pytest
 
 from blackbox.waiting import wait_until
 from test_backups import SESSIONS, fill, missing
+from test_sessions import store
 
 
 def voters(node):
@@ -68,6 +70,40 @@ def test_two_of_three_machines_start_with_all_sessions(recommended, gap, absent)
 @pytest.mark.parametrize(("gap", "absent"), list(itertools.product([0, 10], range(3))))
 def test_any_two_machines_start_with_all_sessions_a_minute_before_the_third(recommended, gap, absent):
     spend_a_night(recommended, gap, absent, late=60)
+
+
+def test_a_node_that_has_saved_only_a_part_loses_no_session(recommended):
+    sessions = [b"session:%d:%b" % (number, b"x" * 200) for number in range(12_000)]
+    with recommended(backups=["session:*"], threads=1) as cluster:
+        near, cramped = cluster.add_near_node(), cluster.nodes[1]
+        fill(near, [*sessions, b"page"])
+        resource.prlimit(cramped.process.pid, resource.RLIMIT_FSIZE, (5 << 19, 5 << 19))
+        stop_all(cluster, 0)
+        assert "some backed-up items were not saved" in cramped.log()
+        for number in range(3):
+            cluster.restart(number)
+        assert missing(near, [*sessions, b"page"]) == [b"page"]
+
+
+def test_a_partial_file_is_used_if_the_backup_node_had_no_room(recommended):
+    sessions = [b"session:%d" % number for number in range(14_000)]
+    with recommended(backups=["session:*"], threads=1, memory=16) as cluster:
+        near = cluster.add_near_node()
+
+        def found():
+            with near.connect(timeout=70) as client:
+                return sum(client.ask_line(b"mg %b\r\n" % key) == b"HD" for key in sessions)
+
+        store(near, sessions, b"s" * 2000)
+        wait_until(lambda: cluster.nodes[1].verb("backup")["protected_share"] < 0.4, "most copies are gone")
+        before = found()
+        room = int(cluster.nodes[1].statistics()["bytes"]) * 95 // 100
+        resource.prlimit(cluster.nodes[1].process.pid, resource.RLIMIT_FSIZE, (room, room))
+        stop_all(cluster, 0)
+        assert "some backed-up items were not saved" in cluster.nodes[1].log()
+        for number in range(3):
+            cluster.restart(number)
+        assert found() > 0.9 * before
 
 
 def test_a_node_that_starts_without_a_majority_saves_its_items_again(recommended):

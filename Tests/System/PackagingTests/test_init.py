@@ -44,7 +44,7 @@ def test_the_default_backups_are_announced_and_are_those_of_the_manual(tmp_path:
     output = init(tmp_path, "a b")
     prefixes = re.findall(r"(?m)^backup = (.*)$", (tmp_path / "kiln-cluster/a/kiln.conf").read_text())
     assert 0 < len(prefixes) <= 8 and re.findall(r"(?m)^  (\S+\*)  \(", output) == prefixes
-    assert all(words in output for words in ("--no-backup", "cached_db", "errors instead of misses"))
+    assert all(words in output for words in ("--no-backup", "cached_db", "wait instead of missing"))
     recipes = re.findall(r"(?m)^\|.*\|(.*)\|$", (REPOSITORY / "docs/operating/backups.md").read_text())
     assert sorted(re.findall(r"`(\S+\*)`", " ".join(recipes))) == sorted(prefixes)
 
@@ -57,7 +57,7 @@ def test_each_cluster_has_its_own_secrets(cluster: Path) -> None:
 def test_a_new_cluster_saves_its_items_and_says_what_that_takes(tmp_path: Path) -> None:
     assert "free disk space of its memory size in /var/lib/kiln" in init(tmp_path, "a b")
     settings = (tmp_path / "kiln-cluster/b/kiln.conf").read_text()
-    assert "data-dir = /var/lib/kiln\nsave-to = /var/lib/kiln/items\nsave-timeout = 30\nkeep-vote = true\n" in settings
+    assert "data-dir = /var/lib/kiln\nsave-to = /var/lib/kiln/items\nkeep-vote = true\n" in settings
 
 
 def test_the_install_scripts_pass_shellcheck(cluster: Path) -> None:
@@ -77,7 +77,7 @@ def test_the_install_scripts_pass_shellcheck(cluster: Path) -> None:
         ("a --encoded --backup 'a%2A*'", ["backup = a%2A*"], []),
         ("a b", ["backup = :1:django.contrib.sessions.cache*", "backup = memc.sess.key.*"], []),
         ("a b --backup 's*'", ["backup = s*"], ["memc.sess"]),
-        ("a b --no-backup", [], ["backup"]),
+        ("a b --no-backup", ["auto-backup = off"], ["\nbackup"]),
         ("a b --server-list", [], ["backup"]),
         ("a b --balancer c", [], ["backup"]),
         ("a", [], ["backup"]),

@@ -78,6 +78,7 @@ extension Command {
         return meta.compareCAS != 0 && !meta.has("N")
     }
 
+    /// True if the command stores only a key that has no item.
     public var isAdd: Bool { verb == .add || verb == .metaSet && meta.mode == UInt8(ascii: "E") }
 }
 
