@@ -9,6 +9,7 @@
 
 `data/format-3.tar.gz` has the same nodes in the format of commit cdc0656. They back up `session:*` and `rate:*`.
 `data/format-4.tar.gz` has the same nodes as commit 540e782 (0.4.0) left them. They back up `session:*`.
+`data/format-6.tar.gz` has them in the format of commit 16fdbff, after n1 has stalled and kept its backups.
 
 The other archives are named after the release's commit that wrote them: 882e8dc is 0.2.0, b021df7 is 0.3.0 and 8a689a2
 is 0.5.0. They have the same nodes, pin and weight. Those of 0.3.0 and 0.5.0 back up `session:*`.
@@ -106,7 +107,7 @@ def test_the_hash_function_of_0_2_0_is_kept(nodes: list[StoredNode]) -> None:
 
 @pytest.mark.parametrize(
     ("data_format", "prefixes"),
-    [("3", ["session:*", "rate:*"]), *((name, ["session:*"]) for name in ("b021df7", "4", "8a689a2"))],
+    [("3", ["session:*", "rate:*"]), *((name, ["session:*"]) for name in ("b021df7", "4", "8a689a2", "6"))],
 )
 def test_the_formats_with_backups_open(nodes: list[StoredNode], prefixes: list[str]) -> None:
     def is_protected(node: StoredNode) -> bool:
