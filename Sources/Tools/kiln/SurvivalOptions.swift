@@ -62,7 +62,7 @@ struct SurvivalOptions: ParsableArguments {
     @Option(
         help: ArgumentHelp(
             "Back up the sessions of common frameworks once they appear, unless their clients have"
-                + " a server list: on or off. Set it on all nodes. (default: on)",
+                + " a server list. Set it on all nodes. (default: on)",
             valueName: "mode"))
     var autoBackup: AutoBackup?
 
@@ -142,12 +142,8 @@ struct SurvivalOptions: ParsableArguments {
 }
 
 /// The values of `--auto-backup`.
-enum AutoBackup: String, RuledArgument {
+enum AutoBackup: String, CaseIterable, ExpressibleByArgument {
     case on, off
-
-    static var rule: String { "it must be on or off" }
-
-    init?(argument: String) { self.init(rawValue: argument) }
 }
 
 extension FlashSettings: RuledArgument {

@@ -44,7 +44,8 @@ def test_a_member_shows_the_settings_of_its_cluster() -> None:
 
 def test_the_rows_of_usage_add_up_to_the_total() -> None:
     with Server("kiln") as node, node.connect() as client:
-        keys = [b"row:1.5", b"memc.sess.key.a1", b"memc.sess.key.b2", b"LIMITER/10.0.0.1", b"d41d8cd9", b"0cc1-75b9"]
+        sessions = [b"memc.sess.key.%026d" % number for number in range(2)]
+        keys = [b"row:1.5", *sessions, b"LIMITER/10.0.0.1", b"d41d8cd9", b"0cc1-75b9"]
         assert {client.set(key, b"v" * 100) for key in keys} == {b"STORED"}
         usage = wait_until(lambda: found if (found := report(node, "usage"))["items"] == 6 else None, "all are sampled")
         counts = {part["prefix"]: part["items"] for part in usage["parts"]}
