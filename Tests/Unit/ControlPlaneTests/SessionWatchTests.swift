@@ -79,12 +79,24 @@ import Testing
 
     @Test func anotherNodesClientsMatterOnlyIfTheyStoreTheseSessions() throws {
         for name in ["a", "b"] { _ = state.apply(.directClients(at: Member.id(ofName: name))) }
+        for site in 0..<3 { try store(1, site: site, .fromClient) }
         try store(40, site: 0, .forwarded)
         try store(40, site: 1, .forwarded)
         try store(1, site: 1, .fromMember)
         try store(31, site: 2, .forwarded)
         try store(40, site: 3, .fromMember)
-        #expect(list() == [prefix(0)] && watch.unprotected(in: state).count == 3)
+        // A node without keys forwards all that a server list sends it.
+        try store(40, site: 4, .forwarded)
+        #expect(list() == [prefix(0)] && watch.unprotected(in: state).count == 4)
+    }
+
+    @Test func aServerListThatFindsTheOwnersGetsNoBackupWhenKeysMove() throws {
+        state = try CoordinatorState(founding: 2, Self.current("a"), RingSettings(.ketama))
+        _ = state.apply(.join(Self.current("b")))
+        for name in ["a", "b"] { _ = state.apply(.directClients(at: Member.id(ofName: name))) }
+        try store(40, .fromClient)
+        try store(40, .forwarded)
+        #expect(list().isEmpty && watch.unprotected(in: state).count == 1)
     }
 
     @Test func nothingIsAddedWhileAMemberRunsTheFormerRelease() throws {

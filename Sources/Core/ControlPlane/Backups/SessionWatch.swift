@@ -39,13 +39,16 @@ public struct SessionWatch: Sendable {
         var seenAt: Instant
 
         /// Returns true if the sessions' clients have no server list, as far as `node` can tell.
-        func isSafe(at node: NodeID, _ addresses: AddressBook) -> Bool {
+        ///
+        /// `isListed` is true if clients find the owners, so that members rarely forward keys.
+        func isSafe(at node: NodeID, _ addresses: AddressBook, isListed: Bool) -> Bool {
             guard addresses.routing != .anyNode else { return true }
             guard ways.contains(.fromClient) || ways.contains(.forwarded) else {
                 return ways.contains(.fromGuest)
             }
             // Other nodes may have clients of their own, which store no such sessions.
-            let isOnlyEntry = ways.contains(.forwarded) && !ways.contains(.fromMember)
+            let isOnlyEntry =
+                !isListed && ways.subtracting([.fromGuest]) == [.fromClient, .forwarded]
             return addresses.withClients == [node] && ids.count >= fewestIDsAtOneAddress
                 || isOnlyEntry && ids.count >= mostIDs
         }
@@ -109,10 +112,12 @@ public struct SessionWatch: Sendable {
     ) -> Request? {
         sightings.removeAll { now >= $0.seenAt.advanced(by: Self.memory) }
         guard isOn, now >= nextProposal, protection?.isCopied != false,
-            state.topology?.members.allSatisfy({ $0.protocolVersion >= Self.protocolVersion })
-                == true
+            let topology = state.topology,
+            topology.members.allSatisfy({ $0.protocolVersion >= Self.protocolVersion })
         else { return nil }
-        let added = candidates(in: state).filter { $0.isSafe(at: node, state.addresses) }
+        let isListed = topology.placement.clientsChooseNode
+        let added = candidates(in: state)
+            .filter { $0.isSafe(at: node, state.addresses, isListed: isListed) }
             .map(\.match.prefix).prefix(max(0, Self.listLimit - (protection?.prefixes.count ?? 0)))
         let removed = retired(of: state, isLeader ? protection : nil, at: now)
         guard !added.isEmpty || !removed.isEmpty else { return nil }

@@ -131,13 +131,15 @@ extension DataLoop {
 
     private func matchAddedSession(_ entry: UnsafeMutablePointer<BatchEntry>) -> SessionKeys.Match?
     {
+        let write: ReceivedCommand
         switch entry.pointee.step {
         case .command(let local), .binary(let local):
-            let write = received(entry, local.command, local.lineStart)
-            guard write.command.pointee.isAdd else { return nil }
-            return SessionKeys.match(added: entry.pointee.key, value: write.value)
+            write = received(entry, local.command, local.lineStart)
+        case .elsewhere(let routed): write = received(entry, routed.command, routed.argument)
         default: return nil
         }
+        guard write.command.pointee.isAdd else { return nil }
+        return SessionKeys.match(added: entry.pointee.key, value: write.value)
     }
 
     private func sampleWrite(_ entry: UnsafeMutablePointer<BatchEntry>, _ local: LocalCommand) {
