@@ -113,6 +113,7 @@ public enum CacheNodeMain {
         kiln_give_way()
         let merger = try HotKeyMerger.start(shared)
         let authWorker = try AuthWorker.start(shared)
+        try shared.watchRoomToSave()
         if inheritance != nil { RestartMoment.heirHasItems.reach() }
         let control = try start?.run(shared)
         Fallback.discard()
@@ -301,7 +302,6 @@ public enum CacheNodeMain {
                 guard uptime != second else { continue }
                 second = uptime
                 process.release()
-                shared.reviewRoomToSave()
                 manager?.pingWatchdog(
                     shared.counters.map { Int64(bitPattern: $0[.lastTurn]) },
                     at: shared.clock.now.nanoseconds)

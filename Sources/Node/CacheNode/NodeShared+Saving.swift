@@ -114,9 +114,23 @@ extension NodeShared {
             shard: { [access = shards.access] in access.shard(of: $0) })
     }
 
-    /// Checks for `kiln status` that the disk has room for what a stop would save.
-    func reviewRoomToSave() {
+    /// Starts to check for `kiln status` that the disk has room for what a stop would save.
+    ///
+    /// The check has its own thread, because a network file system can hang.
+    func watchRoomToSave() throws(NodeError) {
         guard let path = configuration.saveFile else { return }
+        let thread = try NodeThread.start("kiln-disk-room") {
+            while !self.isStopping.load(ordering: .relaxed) {
+                self.reviewRoom(beside: path)
+                sleep(Self.roomReviewSeconds)
+            }
+        }
+        pthread_detach(thread)
+    }
+
+    private static let roomReviewSeconds: UInt32 = 3
+
+    private func reviewRoom(beside path: String) {
         let savesAll = savedChoice?.includesOthers ?? true
         let bytes = summaries.map(\.value.statistics).reduce(0) {
             $0 + (savesAll ? $1.store.liveBytes : $1.reserve.bytes - $1.reserve.flashBytes)

@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from blackbox import forwarded
+from blackbox.cluster import run_kiln
 from blackbox.keeping import Keeper, found, store
 from blackbox.pausing import pause, resume
 from blackbox.servers import kiln_binary, kind_under_test
@@ -204,6 +205,10 @@ def test_a_small_disk_gets_what_is_read_most(tmp_path: Path) -> None:
     try:
         saver = Saver(tmp_path / "items")
         fill(saver)
+        wait_until(
+            lambda: "The disk is too small" in run_kiln("status", "--server", saver.server.name).stdout,
+            "the status warns",
+        )
         saver.end(signal.SIGTERM)
         assert (tmp_path / "items").stat().st_size < 40 << 20
         check_that_the_hottest_are_there(saver)
