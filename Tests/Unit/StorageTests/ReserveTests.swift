@@ -141,6 +141,23 @@ struct ReserveTests {
         bed.checkInvariants()
     }
 
+    @Test func scannedCopiesStayOnlyIfTheyAreInUse() {
+        let bed = WorkloadBed(limitBytes: 2 << 20)
+        bed.reserve(percent: 50)
+        bed.shards[0].store.identifySecondCopies { $0[1] % 2 == 1 }
+        let all = bed.sessions(percent: 140)
+        let (own, copies) = (all.filter { ($0 >> 8) % 2 == 0 }, all.filter { ($0 >> 8) % 2 == 1 })
+        for key in own { bed.set(key, bytes: 400) }
+        bed.clock.advance(seconds: 600)
+        let (inUse, idle) = (Array(copies.prefix(200)), Array(copies.dropFirst(200)))
+        for key in inUse { bed.set(key, bytes: 400, isScanned: true) }
+        #expect(bed.missing(inUse) == 0)
+        for key in idle { bed.set(key, bytes: 400, isScanned: true) }
+        #expect(bed.missing(inUse) == 0 && bed.missing(own) * 50 < own.count)
+        #expect(bed.missing(idle) > idle.count / 2)
+        bed.checkInvariants()
+    }
+
     /// Sessions are written together, or one after every so many pages.
     @Test("no write waits for more than a few segments", arguments: [0, 1, 20])
     func boundsTheWork(pagesPerSession: Int) {

@@ -40,9 +40,12 @@ final class WorkloadBed {
         }
     }
 
-    func set(_ key: Int, bytes: Int, seconds: Int64 = 0, maintains: Bool = true) {
+    func set(
+        _ key: Int, bytes: Int, seconds: Int64 = 0, maintains: Bool = true, isScanned: Bool = false
+    ) {
         version += 1
-        var attributes = ItemAttributes(version: Version(value: version))
+        let own = Version(value: version)
+        var attributes = ItemAttributes(version: isScanned ? own.restamped(in: 1) : own)
         if seconds > 0 { attributes.expiry = Expiry(after: seconds, from: clock.now) }
         let value = UnsafeRawBufferPointer(rebasing: filler[..<bytes])
         withKey(key) { shard, name, hash in

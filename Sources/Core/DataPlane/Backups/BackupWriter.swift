@@ -63,7 +63,7 @@ struct BackupWriter {
             attributes.version >= bound && attributes.cas == item.attributes.cas,
             "a backup would be invalid or change its CAS")
         elements.append(receipts: receipts, to: &writer)
-        elements.append(
-            item, attributes, lease: lease, isInUse: cause != .scan, at: now, to: &writer)
+        let isInUse = cause != .scan || !item.isLoaded && !item.isIdle
+        elements.append(item, attributes, lease: lease, isInUse: isInUse, at: now, to: &writer)
     }
 }

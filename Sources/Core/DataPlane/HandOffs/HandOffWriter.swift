@@ -15,10 +15,10 @@ struct HandOffWriter {
 
     /// Appends the current state of an item.
     ///
-    /// A value that was loaded from flash counts as unread, unless it is sent because it `isInUse`.
+    /// An item counts as unread unless it `isInUse`; by default, one from flash is not.
     mutating func append(
         _ item: Item, _ attributes: ItemAttributes, lease: HandOffElement.Lease?,
-        isInUse: Bool = false, at now: Instant, to writer: inout ByteWriter
+        isInUse: Bool? = nil, at now: Instant, to writer: inout ByteWriter
     ) {
         let key = item.keyBytes
         let value = item.valueBytes
@@ -30,7 +30,7 @@ struct HandOffWriter {
         if attributes.clientCAS != 0 { fields.insert(.clientCAS) }
         if attributes.fence != 0 { fields.insert(.fence) }
         if lease != nil { fields.insert(.lease) }
-        if item.wasRead && (isInUse || !item.isLoaded) { fields.insert(.wasRead) }
+        if item.wasRead && (isInUse ?? !item.isLoaded) { fields.insert(.wasRead) }
         writer.reserve(Self.headLimit + key.count + value.count)
         appendHead(
             .item, fields, attributes.state, key.count, value.count, attributes.version.value,

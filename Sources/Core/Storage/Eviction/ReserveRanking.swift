@@ -27,8 +27,9 @@ struct ReserveRanking {
 
     /// Returns an item's weighted idle time.
     func idleness(of layout: ItemLayout, isSecondCopy: Bool) -> Int {
-        // A scan gives old items a new version, and their copies must not pass for new sessions.
-        let isAgeUnknown = isSecondCopy && layout.version.writtenEpoch < layout.version.epoch
+        // A scan sends idle items as unread, and their copies must not pass for new sessions.
+        let isAgeUnknown =
+            isSecondCopy && !layout.wasFetched && layout.version.writtenEpoch < layout.version.epoch
         let seconds = max(
             0, isAgeUnknown ? Int(UInt32.max) : Int(review.second) - Int(layout.accessSecond))
         // Items of the same second get an arbitrary order, so that some of them can be protected.

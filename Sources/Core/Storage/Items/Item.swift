@@ -33,6 +33,9 @@ extension Item {
     /// True if a client has read the item since it was stored.
     public var wasRead: Bool { layout.wasFetched }
 
+    /// True if eviction has no recent read of the item on record.
+    public var isIdle: Bool { Index.frequency(word) == 0 }
+
     /// Everything set on the item besides its value.
     public var attributes: ItemAttributes { layout.attributes }
 }
