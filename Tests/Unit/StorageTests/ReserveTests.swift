@@ -324,6 +324,19 @@ struct ReserveTests {
         bed.store.checkInvariants(pool: bed.pool)
     }
 
+    @Test func largeValuesBeyondTheReserveGoToFlashAndSmallOnesStay() {
+        let bed = FlashBed(flashBytes: 8 << 20)
+        bed.pool.setReserve(percent: 50)
+        bed.store.setReservedPrefixes([Array("key:1".utf8)])
+        let (sessions, pages) = (100..<200, 10_000..<11_000)
+        for key in sessions { bed.set(key, Array(repeating: 120, count: 100)) }
+        bed.now = bed.now.advanced(by: .seconds(60))
+        for key in pages { bed.set(key, Array(repeating: 120, count: 3_000)) }
+        #expect([sessions, pages].joined().allSatisfy { bed.item($0) != nil })
+        #expect(bed.store.referenceCount > 600)
+        bed.store.checkInvariants(pool: bed.pool)
+    }
+
     @Test func fewValuesAreRecalledFromFlashAtATime() {
         let bed = FlashBed(memoryBytes: 8 << 20, flashBytes: 4 << 20)
         for key in 0..<2_000 {

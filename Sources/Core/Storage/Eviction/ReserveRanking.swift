@@ -4,6 +4,8 @@
 // and a second copy much faster. A sample gives the idle time at which the limit is reached. Older
 // items compete with the ordinary ones, but older second copies are removed as soon as memory is
 // short. They would otherwise displace items that fit without backups.
+//
+// A value that can go to flash takes no part: it is not lost there, but a smaller item would be.
 internal import Primitives
 
 /// The choice of one store's protected items.
@@ -13,6 +15,8 @@ struct ReserveRanking {
 
     /// Returns true for the key of an item that this node keeps only for its owner.
     var isSecondCopy: (UnsafeRawBufferPointer) -> Bool = { _ in false }
+    /// The sizes of the values that can go to flash; nil without flash.
+    var flashSizes: ClosedRange<Int>?
     /// The highest idleness that is protected; nil if all items fit, or none is protected.
     var idleLimit: Int?
     /// The time and the store's ``Store/nextSequence`` at which the limit was computed.
@@ -24,6 +28,11 @@ struct ReserveRanking {
 
     /// Forgets the limit, because all items fit or too few are known.
     mutating func end() { (idleLimit, trimmed) = (nil, nil) }
+
+    /// Returns true unless an item's value is on flash or can go there.
+    func ranks(_ layout: ItemLayout) -> Bool {
+        !layout.isReference && flashSizes?.contains(layout.valueCount) != true
+    }
 
     /// Returns an item's weighted idle time.
     func idleness(of layout: ItemLayout, isSecondCopy: Bool) -> Int {
@@ -41,7 +50,7 @@ struct ReserveRanking {
 
     /// Returns true if a reserved item is protected; all but second copies are while those go.
     func protects(_ layout: ItemLayout) -> Bool {
-        guard let idleLimit else { return false }
+        guard let idleLimit, ranks(layout) else { return false }
         let isCopy = isSecondCopy(layout.key)
         return trimmed != nil && !isCopy || idleness(of: layout, isSecondCopy: isCopy) <= idleLimit
     }
@@ -74,28 +83,28 @@ extension Store {
                 || nextSequence &- last.sequence > heldBytes / Self.reviewsPerTurnover
         else { return }
         reserve.ranking.review = (second, nextSequence)
+        reserve.ranking.flashSizes = flash.device?.valueBytes
         let sample = sampleReserved(at: now).sorted { $0.idleness < $1.idleness }
         guard sample.count >= Self.fewestSampled else { return reserve.ranking.end() }
         let bytes = sample.reduce(0) { $0 + $1.bytes }
         var (room, limit, surplus) = (Int(Double(bytes) * reserve.fittingShare), -1, 0)
-        for item in sample {
+        for item in sample where item.isRanked {
             room -= item.bytes
             if room >= 0 { limit = item.idleness } else if item.isCopy { surplus += item.bytes }
         }
-        reserve.ranking.idleLimit = limit
-        // With flash, a second copy displaces nothing, because values only move there.
-        if surplus * Self.trimmedPart > bytes, flash.device == nil, reserve.ranking.trimmed == nil {
+        reserve.ranking.idleLimit = room >= 0 ? .max : limit
+        if surplus * Self.trimmedPart > bytes, reserve.ranking.trimmed == nil {
             reserve.ranking.trimmed = ShardCursor(bucketsPerStep: Self.reserveBuckets)
         }
     }
 
-    private mutating func sampleReserved(at now: Instant)
-        -> [(idleness: Int, bytes: Int, isCopy: Bool)]
-    {
+    private typealias Sampled = (idleness: Int, bytes: Int, isCopy: Bool, isRanked: Bool)
+
+    private mutating func sampleReserved(at now: Instant) -> [Sampled] {
         let start = ShardCursor(samplingEvery: 1, bucketsPerStep: Self.sampleBuckets)
         var cursor = reserve.ranking.sampled ?? start
         let known = reserve
-        var sample: [(idleness: Int, bytes: Int, isCopy: Bool)] = []
+        var sample: [Sampled] = []
         // A sample that reaches the last bucket continues with the first.
         for _ in 0..<2 {
             visit(&cursor, at: now) { item in
@@ -103,7 +112,7 @@ extension Store {
                 let isCopy = known.ranking.isSecondCopy(item.layout.key)
                 let bytes = item.layout.bytes + (item.layout.flashValue?.place.count ?? 0)
                 let idleness = known.ranking.idleness(of: item.layout, isSecondCopy: isCopy)
-                sample.append((idleness, bytes, isCopy))
+                sample.append((idleness, bytes, isCopy, known.ranking.ranks(item.layout)))
                 return sample.count < Self.sampleItems
             }
             guard cursor.isFinished else { break }
@@ -120,9 +129,8 @@ extension Store {
         let known = reserve
         var surplus: [Item] = []
         visit(&cursor, at: now) { item in
-            if known.covers(item.layout), !known.ranking.protects(item.layout) {
-                surplus.append(item)
-            }
+            guard known.covers(item.layout), known.ranking.ranks(item.layout) else { return true }
+            if !known.ranking.protects(item.layout) { surplus.append(item) }
             return true
         }
         for item in surplus where info(Index.position(item.word).slot).pointee.pins == 0 {
