@@ -108,6 +108,23 @@ import Testing
         #expect(cluster.leader == leader)
     }
 
+    @Test("a committed change does not wait for the write of a later one")
+    func appliesAheadOfASlowWrite() throws {
+        var cluster = try formed()
+        let leader = try #require(cluster.leader)
+        for name in Self.names { cluster.nodes[name]?.persists = false }
+        cluster.step(.request(.flush, ticket: 7), on: leader)
+        cluster.run(milliseconds: 50)
+        cluster.finishOneWrite(on: leader)
+        cluster.step(.request(.flush, ticket: 8), on: leader)
+        cluster.run(milliseconds: 50)
+        let applied = cluster[leader].instance.appliedIndex
+        for name in Self.names where name != leader { cluster.finishOneWrite(on: name) }
+        cluster.run(milliseconds: 50)
+        #expect(cluster[leader].waitingWrites == 1)
+        #expect(cluster[leader].instance.appliedIndex == applied + 1)
+    }
+
     @Test("where nobody could take over, leases go on while the disk stands still")
     func leasesNeedNoDisk() throws {
         var cluster = try formed(["a", "b"])
