@@ -50,8 +50,10 @@ extension ClusterClient {
         if open.first?.isBinary == true { return try takeResponse() }
         var quiet = open.prefix { $0.isQuiet }
         // With `q`, `md` still reports a miss, and `ms` a value that is not stored.
-        for (code, kind) in [("NF", ClusterOperation.Kind.metaDelete), ("NS", .metaSet)]
-        where input.starts(with: code.utf8) {
+        let reports: [(String, ClusterOperation.Kind)] = [
+            ("NF", .metaDelete), ("NS", .metaSet), ("EX", .fenced),
+        ]
+        for (code, kind) in reports where input.starts(with: code.utf8) {
             quiet = quiet.prefix { $0.kind != kind }
         }
         guard open.count > quiet.count else {

@@ -54,6 +54,7 @@ enum ClusterSimulation {
             try cluster.restartUnderLoad()
             try cluster.drill()
             try cluster.oweDeletes()
+            try cluster.abandonValue()
             try cluster.dropWrites()
             try cluster.rejoin()
             try cluster.returnWarm()

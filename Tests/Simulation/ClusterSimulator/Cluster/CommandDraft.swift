@@ -45,7 +45,8 @@ struct CommandDraft {
         case .metaDelete: return "md \(key)\(metaEnding)"
         case .increment: return "incr \(key) 1\(ending)"
         case .fill: return "ms \(key) \(size) c C\(condition)\r\n\(value)\r\n"
-        case .fenced: return "ms \(key) \(size) c T\(seconds) G\(condition)\r\n\(value)\r\n"
+        case .fenced:
+            return "ms \(key) \(size) c T\(seconds) G\(condition)\(metaEnding)\(value)\r\n"
         case .metaSet: return "ms \(key) \(size) c\(metaEnding)\(value)\r\n"
         case .flush: return key.isEmpty ? "flush_all\(ending)" : "delete \(key)*\(ending)"
         }

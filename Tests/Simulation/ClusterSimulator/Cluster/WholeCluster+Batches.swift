@@ -49,7 +49,7 @@ extension WholeCluster {
             defer { clients[number].tokens[key] = 0 }
             if choices.chance(permille: 700) { return [make(.fill, key, number)] }
         }
-        return choices.chance(permille: 80) ? makeFencedWrite(number).map { [$0] } : nil
+        return choices.chance(permille: 80) ? makeFencedWrite(number) : nil
     }
 
     /// Returns a batch with an upload, an oversize value, a flush or a multi-key `gat`.

@@ -83,7 +83,7 @@ extension WholeCluster {
     }
 
     /// Closes a client's connection, leaving its outstanding operations with unknown outcomes.
-    private mutating func hangUp(_ number: Int) throws(Finding) {
+    mutating func hangUp(_ number: Int) throws(Finding) {
         clients[number].connection?.isWanted = false
         clients[number].connection = nil
         // A write of a backed-up key whose slow reply has begun can report a failure only this way.

@@ -82,14 +82,17 @@ extension WholeCluster {
     ///
     /// Each client is paired with one lock client and picks up its new tokens only some of the
     /// time.
-    mutating func makeFencedWrite(_ number: Int) -> ClusterOperation? {
+    mutating func makeFencedWrite(_ number: Int) -> [ClusterOperation]? {
         let locker = lockers[number % LockClient.count]
         if locker.token != 0, choices.chance(permille: 700) {
             clients[number].right = FencedRight(lock: locker.lock, token: locker.token)
         }
         guard let right = clients[number].right else { return nil }
         let key = right.lock + LockClient.lockCount * choices.below(FencedRight.keysPerLock)
-        return make(.fenced, key, number, fence: right.token)
+        // Unlike other writes, this one waits for no lease, so a quiet one can be refused at once.
+        let isQuiet = choices.chance(permille: 300)
+        let write = make(.fenced, key, number, isQuiet: isQuiet, fence: right.token)
+        return isQuiet ? [write, make(.gets, key, number)] : [write]
     }
 
     /// Checks the result of a fenced write.

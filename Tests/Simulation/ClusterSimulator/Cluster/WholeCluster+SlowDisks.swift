@@ -2,6 +2,7 @@
 import ControlPlane
 import Placement
 import Primitives
+import Raft
 
 extension WholeCluster {
     private static let slowSync: Int64 = 2_000_000_000
@@ -14,6 +15,7 @@ extension WholeCluster {
         areClientsHeld = true
         defer { areClientsHeld = false }
         try awaitStableTable()
+        try commitBeforeSlowWrite()
         guard nodes.count > 1, let victim = disks.pick(Array(nodes)) else { return }
         world.coverage.add(.allDisksSlow)
         for node in nodes { node.syncDelay = Self.slowSync }
@@ -33,6 +35,28 @@ extension WholeCluster {
         }
         for node in nodes { node.syncDelay = 0 }
         try run(until: world.now + Self.slowRecovery)
+        try awaitStableTable()
+    }
+
+    /// Lets an entry be committed while the leader writes the next one; it must be applied at once.
+    private mutating func commitBeforeSlowWrite() throws(Finding) {
+        guard let leader, let process = nodes[leader].process else { return }
+        world.note("drill: an entry is committed while \(nodes[leader].name) writes the next")
+        let followers = nodes.compactMap(\.process).filter { $0 !== process }
+        for follower in followers { follower.isDiskHeld = true }
+        try flush("key-1", at: leader)
+        try run(until: world.now + 100_000_000)
+        let (entry, isStored) = (process.control.raft.lastIndex, process.syncBegan == nil)
+        process.isDiskHeld = true
+        try flush("key-2", at: leader)
+        try run(until: world.now + 20_000_000)
+        for follower in followers { follower.isDiskHeld = false }
+        try run(until: world.now + 200_000_000)
+        process.isDiskHeld = false
+        if isStored, process.control.raft.commitIndex >= entry, process.control.appliedIndex < entry
+        {
+            throw Finding("a committed entry waits for no later write", consensus)
+        }
         try awaitStableTable()
     }
 

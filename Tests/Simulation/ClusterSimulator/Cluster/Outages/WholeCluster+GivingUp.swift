@@ -18,6 +18,8 @@ enum Abandonment {
 extension WholeCluster {
     /// The wait that a node must take for a timeout: `StallWatch.timeout` plus clock drift.
     private static let clientTimeout: Int64 = 450_000_000
+    /// A stall that outlasts a client's timeout, but not the deadline of its write.
+    private static let ownerStall: Int64 = 650_000_000
 
     // MARK: The node
 
@@ -58,6 +60,27 @@ extension WholeCluster {
             number: write.number, kind: .oversize, key: write.key, isQuiet: true, text: draft.text,
             began: write.began, floor: write.floor)
         try refuseOversize(deletion, connection, loop)
+    }
+
+    // MARK: The drill
+
+    /// Lets a client time out while its value waits at an owner that wakes in time to store it.
+    mutating func abandonValue() throws(Finding) {
+        guard let owner = pool.random.pick(nodes.indices.filter { !servedKeys(of: $0).isEmpty }),
+            let sender = pool.random.pick(nodes.indices.filter { $0 != owner }),
+            let key = servedKeys(of: owner).first
+        else { return }
+        world.note("drill: a client of m\(sender) gives up while m\(owner) stalls")
+        // This write opens the link.
+        _ = try carryOut(.set, key, at: sender, loop: 0, seconds: 0)
+        let (driller, began) = (ClusterClient.driller, world.now)
+        nodes[owner].machine.pause(from: began, until: began + Self.ownerStall)
+        let connection = try connectDriller(to: sender, loop: 0)
+        sendAsDriller(make(.set, key, driller, seconds: 0), over: connection)
+        try run(until: began + Self.clientTimeout + 30_000_000)
+        try hangUp(driller)
+        wake(LoopAddress(machine: sender, bootID: connection.bootID, loop: 0), after: 1_000)
+        try awaitStableTable()
     }
 
     // MARK: The observer

@@ -211,6 +211,6 @@ extension ClusterOperation {
 
     /// True for a classic command with `noreply`.
     fileprivate var hasNoReply: Bool {
-        isQuiet && !isBinary && kind != .metaSet && kind != .metaDelete
+        isQuiet && !isBinary && ![.metaSet, .metaDelete, .fenced].contains(kind)
     }
 }

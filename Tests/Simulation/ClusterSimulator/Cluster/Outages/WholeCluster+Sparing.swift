@@ -16,6 +16,8 @@ extension WholeCluster {
         case copiedValue
         /// Another client appends to the value while a `delete` waits.
         case appendedValue
+        /// The write is a `cas` with `noreply`, whose delete removes only the version that it names.
+        case comparedValue
         /// The items move to nodes that have stored other items since the writes.
         case movedItems
     }
@@ -97,6 +99,16 @@ extension WholeCluster {
             ).operation
         case .copiedValue, .movedItems:
             return try carryOut(.set, key, at: debtor, loop: 0).operation
+        case .comparedValue:
+            // The reply to the read tells the client that the node has finished with the write.
+            let (driller, connection) = (
+                ClusterClient.driller, try connectDriller(to: debtor, loop: 0)
+            )
+            let batch = [make(.cas, key, driller, isQuiet: true), make(.gets, key, driller)]
+            clients[driller].open = batch
+            world.schedule(.requests(ClusterBatch(connection, batch)), after: 0)
+            try run(atMost: Self.outagePatience) { $0.clients[driller].open.isEmpty }
+            return batch[0]
         case .appendedValue:
             // The drill client appends, so the first of the stopped clients deletes.
             guard let connection = connect(0, to: debtor, loop: 0) else {
