@@ -16,7 +16,7 @@ extension WholeCluster {
         case copiedValue
         /// Another client appends to the value while a `delete` waits.
         case appendedValue
-        /// The write is a `cas` with `noreply`, whose delete removes only the version that it names.
+        /// The write is a `cas` with `noreply`, whose delete removes only the named version.
         case comparedValue
         /// The items move to nodes that have stored other items since the writes.
         case movedItems
