@@ -30,6 +30,15 @@ import Testing
         #expect(folder.names == [])
     }
 
+    @Test func theFilesAddWhatWasOwedAfterThePredecessorMadeItsList() {
+        var (again, flush) = (delete("a"), delete("a"))
+        (again.since, flush.isFlush) = (7, true)
+        let restart = SharedRestart()
+        restart.bequeath([delete("a")])
+        restart.addSaved([again, flush, delete("b")])
+        restart.inherit { #expect($0 == [delete("a"), flush, delete("b")]) }
+    }
+
     @Test func aTornRecordCostsNoOther() throws {
         let first = OwedDeletesFiles(in: folder.path)
         for key in ["a", "b"] { first.append(delete(key), loop: 0, logger) }

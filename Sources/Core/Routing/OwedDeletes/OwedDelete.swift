@@ -2,7 +2,7 @@
 package import Primitives
 
 /// A delete or flush that one process passes on to the next, in a file or in a restart in place.
-public struct OwedDelete: Equatable, Sendable {
+public struct OwedDelete: Hashable, Sendable {
     /// The key, or the prefix of a flush.
     public var key: [UInt8]
     /// True if only the item with ``cas`` is removed.
@@ -15,6 +15,18 @@ public struct OwedDelete: Equatable, Sendable {
     var clock: UInt64 = 0
     /// The time after which an item must have been written to be spared, in nanoseconds.
     var since: UInt64 = 0
+
+    private var timeless: Self {
+        var delete = self
+        (delete.clock, delete.since) = (0, 0)
+        return delete
+    }
+
+    /// Returns both lists with each of the first one's deletes once, as a repeat spares no item.
+    package static func merge(_ listed: [Self], _ saved: [Self]) -> [Self] {
+        let known = Set(listed.map(\.timeless))
+        return listed + saved.filter { !known.contains($0.timeless) }
+    }
 }
 
 extension OwedDelete: ProtobufMessage {

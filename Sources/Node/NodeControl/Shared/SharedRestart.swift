@@ -172,7 +172,12 @@ package final class SharedRestart: Sendable {
     }
 
     /// Adds the deletes from files, unless a predecessor has handed over its exact list.
-    func addSaved(_ saved: [OwedDelete]) { deletes.withLock { if $0.isEmpty { $0 = saved } } }
+    ///
+    /// A predecessor that left the cluster made its list while it still read its clients.
+    func addSaved(_ saved: [OwedDelete]) {
+        let isExact = isSuccessor.load(ordering: .acquiring)
+        deletes.withLock { if !isExact || $0.isEmpty { $0 = OwedDelete.merge($0, saved) } }
+    }
 
     /// Calls `body` with the inherited deletes, which no other event loop then gets.
     package func inherit(_ body: ([OwedDelete]) -> Void) {
