@@ -77,6 +77,32 @@ import Testing
         #expect(list() == [prefix(0)])
     }
 
+    @Test func aServerListIsNotTakenForOneAddressBeforeAllNodesHaveReported() throws {
+        try store(20, .fromClient)
+        _ = state.apply(.directClients(at: node))
+        #expect(list().isEmpty && list(after: 1).isEmpty)
+        _ = state.apply(.directClients(at: Member.id(ofName: "b")))
+        #expect(list().isEmpty)
+    }
+
+    @Test func aKnownServerListIsNotTakenForOneAddress() throws {
+        _ = state.apply(.clientRouting(.byKey))
+        _ = state.apply(.directClients(at: node))
+        try store(20, .fromClient)
+        #expect(list().isEmpty && list().isEmpty)
+    }
+
+    @Test func theIDsFromBeforeAnUpgradeDoNotShowOneAddress() throws {
+        var former = state
+        _ = former.apply(.join(member("c")))
+        try store(20, .fromClient)
+        #expect(watch.nextChange(of: former, nil, at: node, isLeader: true, at: now) == nil)
+        _ = state.apply(.directClients(at: node))
+        #expect(list().isEmpty && list().isEmpty)
+        try store(8, .fromClient)
+        #expect(list() == [prefix(0)])
+    }
+
     @Test func anotherNodesClientsMatterOnlyIfTheyStoreTheseSessions() throws {
         for name in ["a", "b"] { _ = state.apply(.directClients(at: Member.id(ofName: name))) }
         for site in 0..<3 { try store(1, site: site, .fromClient) }

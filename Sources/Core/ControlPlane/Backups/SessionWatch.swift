@@ -29,7 +29,7 @@ public struct SessionWatch: Sendable {
     private static let memory = Duration.seconds(3_600)
     /// The time without keys after which an automatic prefix is removed.
     static let retirement = Duration.seconds(86_400)
-    /// The pause after a proposal, in which it should take effect.
+    /// The time in which a proposal of any node should take effect.
     private static let proposalPause = Duration.seconds(2)
 
     private struct Sighting: Sendable {
@@ -38,18 +38,19 @@ public struct SessionWatch: Sendable {
         var ways: Set<SessionWay> = []
         var seenAt: Instant
 
-        /// Returns true if the sessions' clients have no server list, as far as `node` can tell.
+        /// Returns true if the sessions' clients have no server list, as far as this node can tell.
         ///
-        /// `isListed` is true if clients find the owners, so that members rarely forward keys.
-        func isSafe(at node: NodeID, _ addresses: AddressBook, isListed: Bool) -> Bool {
-            guard addresses.routing != .anyNode else { return true }
+        /// `isAlone` is true if no other node has clients. `isListed` is true if clients find the
+        /// owners, so that members rarely forward keys.
+        func isSafe(_ routing: ClientRouting, isAlone: Bool, isListed: Bool) -> Bool {
+            guard routing != .anyNode else { return true }
             guard ways.contains(.fromClient) || ways.contains(.forwarded) else {
                 return ways.contains(.fromGuest)
             }
             // Other nodes may have clients of their own, which store no such sessions.
             let isOnlyEntry =
                 !isListed && ways.subtracting([.fromGuest]) == [.fromClient, .forwarded]
-            return addresses.withClients == [node] && ids.count >= fewestIDsAtOneAddress
+            return isAlone && routing != .byKey && ids.count >= fewestIDsAtOneAddress
                 || isOnlyEntry && ids.count >= mostIDs
         }
     }
@@ -60,6 +61,8 @@ public struct SessionWatch: Sendable {
     /// The automatic prefixes that have no keys, and the time since which this leader knows that.
     private var unused: [(prefix: [UInt8], since: Instant)] = []
     private var nextProposal = Instant.distantPast
+    /// The time since which the cluster has known of clients at this node and at no other.
+    private var aloneSince: Instant?
 
     /// Creates a watch that has seen nothing.
     public init(isOn: Bool) { self.isOn = isOn }
@@ -111,13 +114,20 @@ public struct SessionWatch: Sendable {
         at now: Instant
     ) -> Request? {
         sightings.removeAll { now >= $0.seenAt.advanced(by: Self.memory) }
-        guard isOn, now >= nextProposal, protection?.isCopied != false,
-            let topology = state.topology,
-            topology.members.allSatisfy({ $0.protocolVersion >= Self.protocolVersion })
-        else { return nil }
+        aloneSince = state.addresses.withClients == [node] ? aloneSince ?? now : nil
+        guard isOn, let topology = state.topology else { return nil }
+        guard topology.members.allSatisfy({ $0.protocolVersion >= Self.protocolVersion }) else {
+            // No node records its clients yet, so these IDs say nothing about a server list.
+            for index in sightings.indices {
+                sightings[index].ids = Array(sightings[index].ids.prefix(Self.fewestIDs))
+            }
+            return nil
+        }
+        guard now >= nextProposal, protection?.isCopied != false else { return nil }
+        let isAlone = aloneSince.map { now >= $0.advanced(by: Self.proposalPause) } ?? false
         let isListed = topology.placement.clientsChooseNode
         let added = candidates(in: state)
-            .filter { $0.isSafe(at: node, state.addresses, isListed: isListed) }
+            .filter { $0.isSafe(state.addresses.routing, isAlone: isAlone, isListed: isListed) }
             .map(\.match.prefix).prefix(max(0, Self.listLimit - (protection?.prefixes.count ?? 0)))
         let removed = retired(of: state, isLeader ? protection : nil, at: now)
         guard !added.isEmpty || !removed.isEmpty else { return nil }
