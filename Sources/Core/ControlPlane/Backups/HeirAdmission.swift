@@ -6,7 +6,7 @@
 // 1. It is not admitted while it loads. Its backup nodes answer the reads, and take over if they
 //    have all its items and have been ready for a while.
 // 2. If it lacks items, and the nodes that share its keys have all theirs, it is admitted as if it
-//    were empty. Otherwise its items are the best that there are.
+//    were empty. Otherwise, or if they had no room for most of its items, its own are the best.
 // 3. The source of a switched hand-off is not replaced before the hand-off has ended, because the
 //    table forgets that it has the items. They are needed if the target does not return.
 
@@ -49,8 +49,8 @@ extension ControlPlaneInstance {
         }
         guard entry.loading != .complete else { return .admit }
         let partners = topology.backupPartners(of: process.id)
+        let copies = state.backups.counts(of: process.id).reduce(BackupCount(), +)
         guard entry.loading == .partial else {
-            let copies = state.backups.counts(of: process.id).reduce(BackupCount(), +)
             let since = (partners ?? []).reduce(entry.bootIDSince) {
                 max($0, leaderState.arrival(of: $1.id))
             }
@@ -60,6 +60,7 @@ extension ControlPlaneInstance {
             return isLate && settings.movesItems && !state.operatorOverrides.isPaused
                 ? .replace : .wait
         }
+        guard copies.missing * 2 <= copies.items else { return .admit }
         return switch partners?.map(items).max() ?? .partial {
         case .complete: .admitEmpty
         case .partial: .admit
