@@ -42,6 +42,7 @@ extension WholeCluster {
     private mutating func commitBeforeSlowWrite() throws(Finding) {
         guard let leader, let process = nodes[leader].process else { return }
         world.note("drill: an entry is committed while \(nodes[leader].name) writes the next")
+        let snapshot = process.control.raft.snapshot.index
         let followers = nodes.compactMap(\.process).filter { $0 !== process }
         for follower in followers { follower.isDiskHeld = true }
         try flush("key-1", at: leader)
@@ -53,11 +54,13 @@ extension WholeCluster {
         for follower in followers { follower.isDiskHeld = false }
         try run(until: world.now + 200_000_000)
         process.isDiskHeld = false
-        if isStored, process.control.raft.commitIndex >= entry, process.control.appliedIndex < entry
-        {
+        let isLate =
+            process.control.raft.commitIndex >= entry && process.control.appliedIndex < entry
+        try awaitStableTable()
+        // A snapshot that falls due waits for the disk, and so do the entries behind it.
+        if isStored, isLate, process.control.raft.snapshot.index == snapshot {
             throw Finding("a committed entry waits for no later write", consensus)
         }
-        try awaitStableTable()
     }
 
     /// Writes and reads every key, and describes the first one for which that fails.
