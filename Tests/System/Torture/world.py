@@ -18,8 +18,8 @@ from blackbox.wire import ServerClosed
 _LIBC = ctypes.CDLL(None, use_errno=True)
 _CLONE_NEWTIME = 0x80
 _CPU_GROUPS = Path("/sys/fs/cgroup/cpu")
-#: Room for a log and its snapshot, and quickly full.
-DISK_BYTES = 48 << 20
+#: Room for a log, its snapshot, the saved items and the 64 MiB that a save leaves free; and quickly full.
+DISK_BYTES = 160 << 20
 #: With server lists these keys are backed up, because a restart of all nodes discards every other item.
 LASTING_PREFIX = "lasting-"
 #: The time after an outage in which owed deletes must arrive.
