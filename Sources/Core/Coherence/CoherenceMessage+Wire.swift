@@ -35,6 +35,10 @@ extension CoherenceMessage {
             writer.part(Fill(hash: hash, number: wasHeld ? 1 : 0), field: 16)
         case .fillGivenUp(let hash, let request):
             writer.part(Fill(hash: hash, number: request), field: 17)
+        case .missGivenUp(let hash, let caller):
+            writer.part(Fill(hash: hash, number: caller.bits), field: 52)
+        case .filledPattern(let news): writer.part(news, field: 53)
+        case .flushSent(let process): writer.presentVarint(UInt64(process), field: 54)
         case .fillOfKeyAwaited(let key):
             writer.part(Fetch(number: 0, session: 0, key: key), field: 49)
         case .release(let release): writer.part(release, field: 47)
@@ -78,6 +82,11 @@ extension CoherenceMessage {
             case 49: body = .fillOfKeyAwaited((try reader.part(field) as Fetch).key)
             case 50: body = .prefixRecall(try reader.part(field))
             case 51: body = .prefixesDropped(session: try reader.varint(field))
+            case 52:
+                let fill: Fill = try reader.part(field)
+                body = .missGivenUp(fill.hash, by: Caller(bits: fill.number))
+            case 53: body = .filledPattern(try reader.part(field))
+            case 54: body = .flushSent(process: UInt32(clamping: try reader.varint(field)))
             default: try reader.skip(field)
             }
         }
@@ -85,7 +94,7 @@ extension CoherenceMessage {
         self.init(sender: sender, body: body)
     }
 
-    /// The payload of the fill lease messages: a key hash and a flag or request number.
+    /// The payload of the fill lease messages: a key hash, and a flag, request or caller.
     private struct Fill: ProtobufMessage {
         static var blank: Fill { Fill(hash: KeyHash(value: 0), number: 0) }
         var hash: KeyHash

@@ -55,6 +55,12 @@ public struct CoherenceMessage: Equatable, Sendable {
         case fillOver(KeyHash, wasHeld: Bool)
         /// A node tells the owner that the client holding a fill lease has disconnected.
         case fillGivenUp(KeyHash, request: UInt64)
+        /// The same for a lease that a plain read has taken.
+        case missGivenUp(KeyHash, by: Caller)
+        /// An owner tells the others that the misses of a pattern of keys are filled.
+        case filledPattern(FilledPattern)
+        /// A node tells the owners that a process has sent a flush.
+        case flushSent(process: UInt32)
         /// A near node has dropped these copies.
         case release(NearRelease)
         /// The owner still lists the near node for these keys of a release, which came too late.

@@ -18,6 +18,8 @@ public struct QueuedCommand: Equatable, Sendable {
     public var writtenSince: UInt64
     /// The ID of the receipt to keep, for a forwarded write of a backed-up key.
     public var receipt: UInt64?
+    /// The client that has sent the command.
+    public var caller = Caller.nobody
 
     /// Creates a waiting command.
     public init(

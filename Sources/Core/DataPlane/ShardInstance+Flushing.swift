@@ -66,6 +66,7 @@ extension ShardInstance {
     /// - Precondition: ``hasRoom(forFlushOf:)`` is true.
     public mutating func flush(_ prefix: [UInt8]) {
         store.flush(prefix, below: mint())
+        fills.misses.noteFlush(prefix)
     }
 
     /// Applies the cluster's prefix flushes, regardless of which routing table each event loop
@@ -86,6 +87,10 @@ extension ShardInstance {
             flushes.gaps = news.gaps
             store.flush([], below: bound)
             backups.sink.hasItemsOfAbsence = false
+            fills.misses.noteFlush([])
+        }
+        for flush in news.flushes where flush.number > flushes.newest {
+            fills.misses.noteFlush(flush.prefix)
         }
         // During an incoming hand-off, also keep the flushes that the cluster no longer lists,
         // because incoming items may have to be checked against them.

@@ -200,6 +200,7 @@ public struct ShardInstance: ~Copyable {
     /// Invalidates every item stored so far.
     public mutating func flush(at now: ClockReading) {
         store.minVersion = mint()
+        fills.misses.noteFlush([])
     }
 
     /// Unpins a value that was to be sent directly from storage, once it is sent or discarded.

@@ -54,14 +54,29 @@ extension ClusterRouter {
                 if let request = try forwarder.receive(
                     frame, text, over: link, at: heardAt, &responder)
                 {
-                    fills.handleReply(
-                        PeerReply(text), to: request, frame.identifier, from: node, &forwarder,
-                        &responder)
+                    try handleFill(frame, text, to: request, from: node, over: link)
                 }
             }
             used = start + frame.payloadCount
         }
         return used
+    }
+
+    /// Handles a reply that may involve a fill lease.
+    @inline(never)
+    private mutating func handleFill(
+        _ frame: PeerFrame, _ text: UnsafeRawBufferPointer, to request: PendingRequest,
+        from node: NodeID, over link: Int
+    ) throws(PeerFrameError) {
+        guard frame.hasFillReport else {
+            return fills.handleReply(
+                PeerReply(text), to: request, frame.identifier, from: node, &forwarder, &responder)
+        }
+        guard let report = FillReport(text) else {
+            responder.answerFailure(request, isKnown: false)
+            throw .unreadable
+        }
+        handle(report, to: request, from: node, epoch: frame.epoch, over: link)
     }
 
     /// Handles the queued replies from other nodes about copies and fill leases.
@@ -157,8 +172,12 @@ extension ClusterRouter {
         case .fillGivenUp(let hash, let request):
             fills.release(hash, of: connection, request: request, at: time)
             return nil
+        case .missGivenUp(let hash, let caller): fills.release(hash, by: caller)
+        case .filledPattern(let news): host.use(0) { $0.fills.misses.patterns.adopt(news) }
+        case .flushSent(let process): host.forEach { $0.fills.misses.noteFlush(by: process) }
         default: return host.handle(message)
         }
+        return nil
     }
 
     // MARK: Requests on incoming links
@@ -203,8 +222,8 @@ extension ClusterRouter {
 
     /// Starts the reply to another node's request, before the event loop executes its commands.
     public mutating func beginRequest(
-        _ identifier: UInt64, of sender: NodeID?, deadline: Instant, isUnordered: Bool,
-        into reply: inout ReplyBuffer
+        _ identifier: UInt64, of sender: NodeID?, caller: Caller = .nobody, deadline: Instant,
+        isUnordered: Bool, into reply: inout ReplyBuffer
     ) {
         // Read the clock again in case the loop has stalled. A write past its deadline could
         // overwrite newer writes, whereas a late read is harmless.
@@ -214,8 +233,11 @@ extension ClusterRouter {
             identifier, deadline: deadline, isUnordered: isUnordered, isOverdue: isOverdue,
             epoch: forwarder.epoch, at: now.instant,
             note: deferred.takeReplyNote(identifier, deadline: deadline), into: &reply)
+        served?.caller = caller
+        if caller.isRepeat { precautions.insert(.repeatedRead) }
         // `executeWithPrecautions` reads `servedRepeat`, so it is reset for each request.
         if !precautions.isEmpty {
+            if !caller.isRepeat { precautions.remove(.repeatedRead) }
             backups.servedRepeat = backups.notedRepeat.take().flatMap {
                 $0.frame.identifier == identifier && $0.frame.deadline == deadline ? $0.write : nil
             }
@@ -243,6 +265,10 @@ extension ClusterRouter {
         guard let request = served.take() else { return }
         let start = request.start
         let identifier = request.identifier
+        if request.hasAdvice {
+            FillReport.append(fills.advice, request: text, to: &reply.bytes)
+            PeerFrame.markReport(at: start, in: &reply.bytes)
+        }
         let (isAnswered, pins) = request.finish(
             text, epoch: forwarder.epoch, at: now.instant, into: &reply)
         if !pins.isEmpty { host.unpin(pins) }
@@ -268,6 +294,8 @@ extension ClusterRouter {
         switch mail {
         case .results(let results): for result in results { complete(result) }
         case .fillOver(let hash): fills.endings.note(hash)
+        case .timedOut(let account, let time):
+            fills.waits.noteTimeout(of: account, after: time, at: host.now)
         case .backups: backups.wake()
         case .forGuest(let message, let link):
             responder.send(PeerFrame(.coherence, epoch: epoch), message, toGuest: link)
@@ -298,9 +326,11 @@ extension ClusterRouter {
 
     /// Starts using a link whose handshake gave the peer's `clock` at `heardAt`.
     public mutating func linkOpened(
-        _ link: Int, clock: Instant, heardAt: Instant, isTunnel: Bool = false
+        _ link: Int, clock: Instant, heardAt: Instant, isTunnel: Bool = false,
+        version: UInt16 = PeerVersions.latest
     ) {
-        forwarder.opened(link, clock: clock, heardAt: heardAt, isTunnel: isTunnel, &responder)
+        forwarder.opened(
+            link, clock: clock, heardAt: heardAt, isTunnel: isTunnel, version: version, &responder)
         if isLeaseLink(link) { copies.nextRenewal = forwarder.now }
     }
 

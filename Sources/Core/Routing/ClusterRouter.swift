@@ -196,7 +196,7 @@ public struct ClusterRouter: ~Copyable {
             for hash in deferred.step(at: now.instant) { runQueue(hash) }
             deferred.tellHolders(&forwarder, &responder)
         }
-        if fills.isBusy { fills.finishTurn(at: now, hasRoom: hasRoom, &forwarder, &responder) }
+        if fills.isBusy { finishFillTurn(hasRoom: hasRoom) }
         if !values.isEmpty { finishFlashTurn(hasRoom: hasRoom) }
         if restart.isBusy { restart.step(host, forwarder, guests, &responder) }
         if !responder.replies.lingering.isEmpty { responder.replies.cutIdle() }
@@ -285,6 +285,7 @@ public struct ClusterRouter: ~Copyable {
         if areCopied { host.notify(.flushedCopies) }
         guard next.table.epoch != forwarder.epoch else { return }
         backups.expected.install(next.table, isFirst: gate == nil, at: now.instant)
+        fills.reads.giveUpAll(&responder)
         forwarder.install(next.table, &responder)
         responder.beginEpoch(next.table.epoch)
         guests.announceTable(epoch: next.table.epoch, &responder)

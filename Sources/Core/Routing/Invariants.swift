@@ -56,13 +56,23 @@ extension ClusterRouter {
         responder.replies.connections.find(connection).map { $0.pointee.nextNumber } ?? 0
     }
 
+    /// Returns the plain reads that wait for a fill, in the order of connections and reply slots.
+    package func readsAwaitingFills()
+        -> [(connection: ConnectionNumber, slot: Int, holdsLease: Bool)]
+    {
+        guard fills.isBusy else { return [] }
+        return fills.reads.all.filter { $0.route != .requested }.map(\.id).sorted().map {
+            ($0.connection, $0.slot, fills.held.holdsAny($0.connection, at: now.instant))
+        }
+    }
+
     /// Checks all of the router's state, for tests and simulations.
     ///
     /// The cost is proportional to the size of the state.
     ///
     /// - Throws: ``BrokenInvariant`` for the first violation.
     package func checkInvariants() throws(BrokenInvariant) {
-        try forwarder.checkInvariants(responder)
+        try forwarder.checkInvariants(responder, waiting: waitingRequests())
         try deferred.checkInvariants(responder)
         try checkHeldReplies()
         if let broken = responder.readWindow.brokenInvariant(responder.replies.connections) {
@@ -71,23 +81,26 @@ extension ClusterRouter {
         let heldRequests = responder.waits.replies.requests()
         for queue in responder.replies.connections.queues {
             let number = queue.pointee.number
-            let read = fills.reads.read(of: queue.pointee.number)
             let held = heldRequests.filter { $0.connection == number }.map(\.slot)
-            // Allow extra time: a request made just before the deadline may be held, then sent, and
-            // its reply may wait for a backup, or for the end of an interruption.
-            let extra =
-                Interval.milliseconds(backups.plan == nil ? 3_500 : 7_500)
-                + (forwarder.faults.interruptionWait - Timing.silentLink)
-            if let read, read.deadline + extra < forwarder.now {
-                throw BrokenInvariant(description: "\(number) is waiting past its deadline")
-            }
             for slot in queue.pointee.reservedNumbers
-            where [read?.slot == slot, deferred.awaits(slot, of: number), held.contains(slot)]
-                .count(where: \.self) != 1
-            {
+            where deferred.awaits(slot, of: number) == held.contains(slot) {
                 throw BrokenInvariant(description: "reply \(slot) of \(number) lacks one source")
             }
         }
+    }
+
+    /// Returns the requests of the reads that wait for a fill, and checks their deadlines.
+    private func waitingRequests() throws(BrokenInvariant) -> [PendingRequest] {
+        // A request made just before the deadline may be held, then sent, and its reply may wait
+        // for a backup, or for the end of an interruption.
+        let extra =
+            Interval.milliseconds(backups.plan == nil ? 3_500 : 7_500)
+            + (forwarder.faults.interruptionWait - Timing.silentLink)
+        let reads = fills.reads.all.sorted { $0.id < $1.id }
+        if let late = reads.first(where: { $0.deadline + extra < forwarder.now }) {
+            throw BrokenInvariant(description: "\(late.id.connection) is waiting past its deadline")
+        }
+        return reads.compactMap { if case .asked = $0.state { nil } else { $0.request } }
     }
 
     /// Checks that each need of a held reply is watched by the part that will end it.
@@ -111,7 +124,11 @@ extension ClusterRouter {
 
 extension Forwarder {
     /// Checks that pending requests match the reply slots that wait for them.
-    func checkInvariants(_ responder: borrowing Responder) throws(BrokenInvariant) {
+    ///
+    /// `waiting` has the requests of the reads that wait for a fill.
+    func checkInvariants(_ responder: borrowing Responder, waiting: [PendingRequest] = [])
+        throws(BrokenInvariant)
+    {
         guard now == responder.now else {
             throw BrokenInvariant(description: "the forwarder and the responder differ in time")
         }
@@ -130,6 +147,7 @@ extension Forwarder {
         }
         for command in responder.waits.parked.all { claims.add(command.request) }
         for read in responder.postponed.lists.joined() { claims.add(read.request) }
+        for request in waiting { claims.add(request) }
         claims.sort()
         for queue in responder.replies.connections.queues {
             let broken = queue.pointee.brokenInvariant ?? claims.objection(to: queue.pointee)

@@ -53,6 +53,9 @@ public protocol RouterHost: AnyObject, ShardSet, SharedHandOffProgress {
     /// Calls `body` with the node's owed deletes and counts of soft answers.
     func useOutageLedger<Result: Sendable>(_ body: (inout OutageLedger) -> Result) -> Result
 
+    /// Returns a number for the account of the client with this identifier, or 0 if it has none.
+    func account(of client: UInt) -> UInt64
+
     /// Returns true if a prefix rule forbids copies of the key.
     func forbidsCopies(of key: UnsafeRawBufferPointer) -> Bool
 
@@ -104,6 +107,8 @@ public enum RouterEvent: Sendable {
     case owed(OwedDelete)
     /// The loop owes only these deletes, which replace its file.
     case stillOwed([OwedDelete])
+    /// Reads have begun to wait for fills, or have been answered without the value.
+    case fillWaits(begun: Int, givenUp: Int)
     /// News for a guest, or from one.
     case guest(GuestEvent)
 }
@@ -114,6 +119,8 @@ public enum RouterMail: Sendable {
     case results([DeferredResult])
     /// The fill lease of this key has ended.
     case fillOver(KeyHash)
+    /// An account's client has hung up after waiting this long for a fill.
+    case timedOut(account: UInt64, Interval)
     /// The loop has changes to send to the backup node, or replies that it has confirmed.
     case backups
     /// Reads from flash have ended; the device sends this.
@@ -176,6 +183,8 @@ extension RouterHost {
     public var isGuest: Bool { false }
     /// By default no other process shares a host's clock.
     public var machineClock: MachineClock { MachineClock(id: 0, origin: 0) }
+    /// By default a host has no accounts.
+    public func account(of client: UInt) -> UInt64 { 0 }
     /// By default a host has no flash.
     public var flash: (any FlashDevice)? { nil }
 

@@ -45,6 +45,8 @@ enum LoopCounter: Int, CaseIterable {
     case nearHeldKeys, directoryBytes
     /// Near nodes' fetches that were refused by the accounts, and by a full directory.
     case copiesUnprofitable, copiesWithoutRoom
+    /// Reads that waited for a fill, and the waits that were given up.
+    case fillWaits, fillWaitsUnfilled
     /// Connections closed for being idle.
     case idleKicks
     /// Connections closed because the client stalled or sent too many invalid lines.

@@ -170,6 +170,7 @@ struct ShardTable: Sendable {
         // budget.
         let copiedBytes = CopiedBytes()
         let copies = RemoteCopies.Budget { copiedBytes.add($0) }
+        let patterns = FillPatterns()
         for shard in 0..<shards {
             let settings = StoreConfiguration(
                 geometry: geometry, itemSizeLimit: configuration.itemSizeLimitBytes,
@@ -187,7 +188,8 @@ struct ShardTable: Sendable {
                 store.reopen(remains[shard])
             }
             (probes + shard).initialize(to: store.probe)
-            let instance = Self.instance(shard, store, configuration, shape, copies)
+            var instance = Self.instance(shard, store, configuration, shape, copies)
+            instance.fills.misses = MissLeases(patterns, shards: shards)
             let cell = ShardCell(shard, in: cells)
             cell.lock.initialize(to: FutexLock())
             cell.shard.initialize(to: instance)

@@ -13,9 +13,10 @@ struct FillOptions: ParsableArguments {
 
     @Option(
         help: ArgumentHelp(
-            "After one client misses a key with this prefix, other plain gets wait up to this"
-                + " many milliseconds for that client to store the value. The prefix is"
-                + " percent-encoded. May be repeated up to 64 times.",
+            "Sets how long reads of a missing key with this prefix wait for another client's"
+                + " value, in place of up to 400 ms once a fill has been seen. With 0, the keys"
+                + " take no part in fill leases. The prefix is percent-encoded. May be repeated up"
+                + " to 64 times.",
             valueName: "prefix=ms"))
     var fillWait: [FillRule] = []
 
@@ -27,7 +28,7 @@ struct FillOptions: ParsableArguments {
 
 extension FillRule: RuledArgument {
     static var rule: String {
-        "it must be a prefix of at most 250 bytes (percent-encoded), followed by = and 1"
+        "it must be a prefix of at most 250 bytes (percent-encoded), followed by = and 0"
             + " through 60000 milliseconds"
     }
 }

@@ -54,7 +54,9 @@ import Testing
                 .init(hash: KeyHash(value: 0), holders: []),
             ]),
             .heat(heat), .heat(.init(operations: 0, bytes: 0, keys: [])),
-            .fillOfKeyAwaited([107]),
+            .fillOfKeyAwaited([107]), .missGivenUp(KeyHash(value: 5), by: Caller(bits: 1 << 37)),
+            .filledPattern(.init(pattern: .max, family: 3, milliseconds: 50)),
+            .flushSent(process: 7),
             .fillAwaited(KeyHash(value: 5)), .fillGivenUp(KeyHash(value: 5), request: 300),
             .fillOver(KeyHash(value: 5), wasHeld: true),
             .fillOver(KeyHash(value: 0), wasHeld: false),
@@ -74,7 +76,7 @@ import Testing
     @Test("there is a message of every kind to test with")
     func coversAllKinds() {
         let kinds = Self.bodies.map { String("\($0)".prefix { $0 != "(" }) }
-        #expect(Set(kinds).count == 21, "\(kinds)")
+        #expect(Set(kinds).count == 24, "\(kinds)")
     }
 
     @Test("what is cut off is an error, at every byte of every kind")

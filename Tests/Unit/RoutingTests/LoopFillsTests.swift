@@ -139,20 +139,4 @@ import Testing
         #expect(
             try Bench.messages(in: bench.frames(over: node)) == [.fillOver(hash, wasHeld: true)])
     }
-
-    @Test("a classic client that was told to fill a key does not wait for itself, once")
-    func waitsNotForItself() {
-        bench.host.isAlone = true
-        let client = bench.connect()
-        func waits() -> Bool {
-            bench.withCommand("get k\r\n") {
-                bench.router.awaitFill($0, milliseconds: 50, of: client, behind: &bench.reply)
-            }
-        }
-        #expect(waits() && bench.take(client) == "END\r\n")
-        #expect(!waits())
-        #expect(waits() && bench.take(client) == "")
-        bench.pass(milliseconds: 50)
-        #expect(bench.take(client) == "END\r\n")
-    }
 }

@@ -51,7 +51,7 @@ import Testing
     private func answer(_ command: KeyedCommand, region: Int = 0) -> [UInt8]? {
         let read = NearRead(
             command: command, region: bench.host.regions[region], member: bench.place(1),
-            isToHolder: false, waitsAfterMiss: false)
+            isToHolder: false)
         guard bench.router.answer(read, of: client, into: &bench.reply) != nil else { return nil }
         defer { bench.reply.removeAll() }
         return Array(bench.reply.bytes.unsafeBytes)

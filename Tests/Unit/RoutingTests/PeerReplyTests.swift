@@ -34,22 +34,6 @@ import Testing
     }
 
     @Test(
-        "a classic client is answered in its own words",
-        arguments: [
-            ("VA 5 f7 c12\r\nhello\r\n", Verb.get, "VALUE k 7 5\r\nhello\r\nEND\r\n"),
-            ("VA 5 f7 c12\r\nhello\r\n", .gets, "VALUE k 7 5 12\r\nhello\r\nEND\r\n"),
-            ("VA 0 f0 c1 W\r\n\r\n", .get, "END\r\n"), ("EN\r\n", .get, "END\r\n"),
-            ("VA 5\r\nhello\r\n", .get, "END\r\n"), ("VA 5", .get, "END\r\n"),
-            ("SERVER_ERROR kiln: withheld\r\n", .get, "SERVER_ERROR kiln: withheld\r\n"),
-            // Nonsense is a miss.
-            ("VA \n", .get, "END\r\n"), ("VA \r\n", .gets, "END\r\n"),
-        ])
-    func translates(reply: String, verb: Verb, expected: String) {
-        let text = read(reply) { $0.classic(verb, Array("k".utf8)) }
-        #expect(String(decoding: text, as: UTF8.self) == expected)
-    }
-
-    @Test(
         "replies that came together are told apart, whatever they say of their length",
         arguments: [
             ("VALUE a 0 2\r\nxx\r\nEND\r\nEND\r\n", ["VALUE a 0 2\r\nxx\r\nEND\r\n", "END\r\n"]),

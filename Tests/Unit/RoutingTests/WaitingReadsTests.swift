@@ -17,19 +17,17 @@ import Testing
 
     /// Makes a client wait for a key for this many milliseconds.
     private func wait(_ milliseconds: Int64, isHeld: Bool = true) -> ConnectionNumber {
-        let connection = bench.connect()
-        use {
-            $0.begin(
-                WaitingRead(
-                    text: Array("mg k v N30 P500\r\n".utf8), key: Array("k".utf8), hash: hash,
-                    deadline: time(milliseconds), classic: nil, failure: .fillingValue),
-                of: connection, &$1)
+        let (connection, text) = (bench.connect(), "mg k v N30 P\(milliseconds)\r\n")
+        bench.reply.bytes.append("VA 0 Z\r\n\r\n")
+        let command = bench.command(text)
+        let waits = bench.router.awaitFill(
+            command, Array(text.utf8), lostFrom: 0, of: connection, behind: &bench.reply)
+        #expect(waits)
+        // The shard has no lease, so the read begins with a short pause.
+        guard isHeld, let read = reads.all.first(where: { $0.id.connection == connection }) else {
+            return connection
         }
-        use {
-            $0.lose(
-                connection, Array("VA 0 Z\r\n\r\n".utf8), isHeld: isHeld,
-                &$1)
-        }
+        use { $0.lose(read.id, read.losingReply, isHeld: true, &$1) }
         return connection
     }
 
@@ -44,17 +42,16 @@ import Testing
         bench.now.advanced(by: .milliseconds(milliseconds))
     }
 
-    /// Returns the reads that are due for a retry at this time, although no lease has ended.
-    private func due(_ milliseconds: Int64) -> [ConnectionNumber] {
-        use { $0.takeDue(at: time(milliseconds), &$1) }
-    }
-
-    private func ready(_ milliseconds: Int64) -> [ConnectionNumber] {
-        var ready: [ConnectionNumber] = []
-        while let next = use({ $0.nextReady(at: time(milliseconds), &$1) }) {
-            ready.append(next)
+    /// Returns the reads that are asked again at this time, and puts them back as asked.
+    private func due(_ milliseconds: Int64) -> [WaitingRead.ID] {
+        _ = use { $0.step(at: time(milliseconds), &$1) }
+        var due: [WaitingRead.ID] = []
+        while var read = use({ $0.takeReady(at: time(milliseconds), &$1) }) {
+            read.state = .asked
+            bench.router.fills.reads.insert(read)
+            due.append(read.id)
         }
-        return ready
+        return due
     }
 
     @Test func allAreAskedForWhenTheLeaseEnds() {
@@ -62,45 +59,38 @@ import Testing
         #expect(reads.isWaiting && !reads.hasReady)
         bench.router.fills.reads.leaseHasEnded(hash)
         #expect(!reads.isWaiting && reads.hasReady)
-        let asked = ready(100)
-        #expect(asked == Array(waiting[..<2]))
+        let asked = due(100)
+        #expect(asked.map(\.connection) == Array(waiting[..<2]))
+        for id in asked { use { $0.lose(id, [], isHeld: true, &$1) } }
         // The last one's time is up.
-        #expect(bench.take(waiting[2]) == "VA 0 Z\r\n\r\n")
-        use { $0.answer(waiting[0], with: Array("VA 1 c5\r\nx\r\n".utf8), &$1) }
-        #expect(bench.take(waiting[0]) == "VA 1 c5\r\nx\r\n")
-        #expect(bench.take(waiting[1]).isEmpty)
-        #expect(reads.read(of: waiting[0]) == nil && reads.read(of: waiting[1]) != nil)
+        #expect(waiting.map(bench.take) == ["", "", "VA 0 Z\r\n\r\n"])
     }
 
     @Test func aSilentOwnerIsAskedAgain() {
         let held = wait(5_000)
         let unknown = wait(5_000, isHeld: false)
-        let steps = [5, 10, 499, 500].map { milliseconds in due(milliseconds) }
+        let steps = [5, 10, 499, 500].map { due($0).map(\.connection) }
         #expect(steps == [[], [unknown], [], [held]])
     }
 
-    @Test func whereNobodyFetchesPausesGrow() {
+    @Test func whereNobodyFetchesPausesGrow() throws {
         let waiting = wait(5_000)
         bench.router.fills.reads.leaseIsUnknown(hash, at: time(0))
         // The same notice arrives once for each read that asked.
         bench.router.fills.reads.leaseIsUnknown(hash, at: time(0))
-        let first = due(10)
-        bench.pass(milliseconds: 10)
-        use { $0.lose(waiting, [], isHeld: false, &$1) }
-        let (early, second) = (due(19), due(20))
-        #expect(first == [waiting] && early.isEmpty && second == [waiting])
+        #expect(due(19).isEmpty)
+        let id = try #require(due(20).first)
+        use { $0.lose(id, [], isHeld: false, &$1) }
+        #expect(id.connection == waiting && due(39).isEmpty && due(40) == [id])
     }
 
     @Test func whoHasGoneWaitsForNothing() {
         let gone = wait(500)
-        use { $0.giveUp(gone, &$1) }
-        #expect(bench.take(gone) == "VA 0 Z\r\n\r\n")
-        #expect(!reads.isWaiting && reads.read(of: gone) == nil)
-        let closed = wait(500)
-        bench.router.fills.reads.remove(closed)
+        bench.router.endWait(of: gone)
+        #expect(bench.take(gone) == "VA 0 Z\r\n\r\n" && !reads.isWaiting)
+        _ = bench.router.disconnect(wait(500))
         bench.router.fills.reads.leaseHasEnded(hash)
-        let asked = ready(0)
-        #expect(asked.isEmpty)
+        #expect(due(0).isEmpty)
     }
 
     @Test func aReadBehindOneThatMayLeaveAMarkKeepsItsPlace() {

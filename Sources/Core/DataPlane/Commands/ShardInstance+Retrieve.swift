@@ -43,16 +43,6 @@ extension ShardInstance {
         return CommandResult(.hit, valueCount: found.valueCount)
     }
 
-    /// Appends a hit for a key that a command has just found, without counting the request again.
-    public mutating func appendHit(
-        _ verb: Verb, key: RawSpan, hash: KeyHash, at now: Moment, reply: inout ReplyBuffer
-    ) {
-        guard
-            let found = store.retrieve(key, hash, now)
-        else { return }
-        appendItem(found, key: key, showsCAS: verb == .gets, reply: &reply)
-    }
-
     /// Appends `VALUE <key> <flags> <bytes> [<cas>]` and the value, each with its line ending.
     @inline(__always)
     private mutating func appendItem(

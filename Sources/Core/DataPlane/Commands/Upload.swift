@@ -7,7 +7,7 @@ import Storage
 /// A value that is still being received.
 ///
 /// The connection fills ``destination`` and must then pass the upload to either
-/// ``ShardInstance/finishUpload(_:_:line:key:hash:at:reply:)`` or
+/// ``ShardInstance/finishUpload(_:_:line:key:hash:by:at:reply:)`` or
 /// ``ShardInstance/abandonUpload(_:)``. Otherwise its memory leaks.
 public struct Upload: ~Copyable {
     let reservation: Reservation
@@ -47,7 +47,7 @@ extension ShardInstance {
     /// from the start of the upload.
     public mutating func finishUpload(
         _ upload: consuming Upload, _ command: Command, line: RawSpan, key: RawSpan, hash: KeyHash,
-        at now: Moment, reply: inout ReplyBuffer
+        by caller: Caller = .nobody, at now: Moment, reply: inout ReplyBuffer
     ) {
         let rule = upload.rule
         let result: StoreResult
@@ -63,6 +63,7 @@ extension ShardInstance {
             result = StoreResult(outcome: outcome, valueCount: command.valueCount)
         }
         didChange(key, hash, now)
+        reviewMisses(after: command, result.outcome.kind, key, hash, by: caller, at: now)
         finish(result, rule, key, now)
         Self.answer(result, command, line, key, &reply)
     }

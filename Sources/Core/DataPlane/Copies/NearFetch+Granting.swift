@@ -17,12 +17,13 @@ extension NearFetch {
     /// - Parameters:
     ///   - grant: A refusal of this fetch, which becomes the answer.
     ///   - holder: The near node.
+    ///   - caller: The client whose read asks for the copy.
     ///   - shard: The key's shard.
     ///   - now: A time after the request arrived, and the key's lowest valid version.
     ///   - effects: Receives the invalidations with which a full directory makes room.
     public func answer(
-        _ grant: inout NearGrant, of holder: NodeID, in shard: inout ShardInstance, at now: Moment,
-        effects: inout [InvalidationRounds.Effect]
+        _ grant: inout NearGrant, of holder: NodeID, for caller: Caller = .nobody,
+        in shard: inout ShardInstance, at now: Moment, effects: inout [InvalidationRounds.Effect]
     ) {
         let hash = grant.hash
         let item = shard.store.find(key.span.bytes, hash, now)
@@ -37,12 +38,15 @@ extension NearFetch {
             guard grant.valueCount <= RegionShape.valueLimit else {
                 return grant.refusal = .tooLarge
             }
-            guard Interval(nanoseconds: grant.nanosecondsLeft ?? .max) >= Self.leastTimeToLive
-            else {
+            let left = Interval(nanoseconds: grant.nanosecondsLeft ?? .max)
+            grant.nanosecondsLeft = shard.copyLifetime(of: attributes, hash, at: now.instant)
+            guard left >= Self.leastTimeToLive, grant.nanosecondsLeft ?? 1 > 0 else {
                 return grant.refusal = .expiring
             }
-        } else if !keepsMiss || shard.store.isReopening {
-            // The previous process's items appear without a write.
+        } else if !keepsMiss || shard.store.isReopening
+            || !shard.fills.misses.isUnfilled(key.span.bytes, hash, for: caller)
+        {
+            // The previous process's items appear without a write, and a fill needs its lease.
             return grant.refusal = .absent
         }
         let refusal = shard.rounds.keep(self, hash, by: holder, at: now.instant, effects: &effects)

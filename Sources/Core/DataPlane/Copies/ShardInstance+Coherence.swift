@@ -38,7 +38,8 @@ extension ShardInstance {
         let attributes = store.attributes(of: item)
         rounds.prune(hash, sessions, at: now)
         // The holder forwards its read too, which brings a value back from flash.
-        guard mayCopy(item, hash) else { return nil }
+        let lifetime = copyLifetime(of: attributes, hash, at: now)
+        guard mayCopy(item, hash), lifetime ?? 1 > 0 else { return nil }
         let loan = rounds.lend(hash, at: now)
         guard loan != nil || rounds.keep(hash, by: holder, session: fetch.session) else {
             return nil
@@ -48,8 +49,7 @@ extension ShardInstance {
         store.noteRead(item, at: now)
         return CoherenceMessage.Item(
             version: attributes.version, flags: attributes.flags, clientCAS: attributes.clientCAS,
-            nanosecondsLeft: [loan, attributes.expiry.nanosecondsLeft(at: now)]
-                .compactMap(\.self).min(),
+            nanosecondsLeft: [loan, lifetime].compactMap(\.self).min(),
             value: store.value(of: item).withUnsafeBytes { Array($0) },
             hasBinaryKey: attributes.state.contains(.binaryKey))
     }
@@ -107,20 +107,13 @@ extension ShardInstance {
         guard parser.parse(line, from: 0, into: &command) == .complete else {
             preconditionFailure("a queued command could not be parsed")
         }
-        switch command.verb {
-        case .get, .gets, .gat, .gats:
-            let result = retrieve(
-                command.verb, key: key, hash: hash, exptime: command.exptime, at: now,
-                reply: &reply)
-            return (result, true)
-        default:
-            let result = execute(
-                command, line: line, key: key, hash: hash,
-                value: line.extracting(
-                    command.lineCount..<command.lineCount + command.valueCount),
-                at: now, reply: &reply)
-            return (result, false)
-        }
+        if queued.caller.isRepeat { fills.misses.forgetMiss(of: hash, by: queued.caller) }
+        let result = execute(
+            command, line: line, key: key, hash: hash,
+            value: line.extracting(command.lineCount..<command.lineCount + command.valueCount),
+            at: now, reply: &reply)
+        reviewMisses(after: command, result.outcome, key, hash, by: queued.caller, at: now)
+        return (result, [.get, .gets, .gat, .gats].contains(command.verb))
     }
 
     // MARK: The holder
@@ -377,7 +370,7 @@ public struct ItemSnapshot: Sendable {
     public let about: RegionCopy
     /// The item's version.
     public let version: Version
-    /// The time at which the item expires.
+    /// The time at which the item expires, or is refreshed early.
     public let end: Instant
 
     /// Combines a snapshot with its item's attributes.
@@ -406,7 +399,7 @@ extension ShardInstance {
         about.flags = attributes.flags
         about.cas = attributes.cas
         about.hasBinaryKey = attributes.state.contains(.binaryKey)
-        let end = attributes.expiry.nanosecondsLeft(at: Instant(nanoseconds: 0)) ?? .max
+        let end = copyLifetime(of: attributes, hash, at: Instant(nanoseconds: 0)) ?? .max
         return ItemSnapshot(
             snapshot, about, version: attributes.version, end: Instant(nanoseconds: end))
     }

@@ -37,9 +37,9 @@ extension ClusterRouter {
     ) -> (needs: ReplyNeeds, grant: FillLeases.Grant?) {
         var grant: FillLeases.Grant?
         if shard.fills.hasPendingEvents {
-            grant = shard.fills.takeGrant()
-            fills.endings.collect(from: &shard)
             activate()
+            // A read that was deferred has waited enough, so its advice is dropped.
+            grant = fills.takeEvents(of: &shard, &forwarder).grant
         }
         var needs = ReplyNeeds()
         if let gap = reply.gap.take() { needs.gaps = [gap] }
@@ -84,6 +84,14 @@ extension ClusterRouter {
         for connection: inout RoutedConnection, in shard: inout ShardInstance,
         reply: inout ReplyBuffer
     ) -> Execution {
+        // A miss has no needs, and reveals nothing that a receipt would have to repeat.
+        if result.outcome == .miss, shard.fills.hasPendingEvents,
+            let advice = shard.fills.takeAdvice()
+        {
+            if shard.fills.hasPendingEvents { fills.endings.collect(from: &shard) }
+            let wait = follow(advice, about: command.key, of: &connection, in: &shard)
+            return wait.map { .awaitsFill(result, replyStart: start, $0) } ?? .done(result)
+        }
         let awaitsFill = result.fill == .lost && command.waitsForFill && !reply.hasGap
         if let id = receiptID(of: command, connection) {
             keepReceipt(id, command.key.bytes, command.hash, from: start, of: reply, in: &shard)
@@ -92,7 +100,7 @@ extension ClusterRouter {
             KeyUse(command, result), of: command.key.bytes, command.hash, for: &connection,
             in: &shard, reply: &reply)
         // A read that waits for a fill runs again, so this reply is not the one that leaves.
-        if awaitsFill { return .awaitsFill(result, replyStart: start) }
+        if awaitsFill { return .awaitsFill(result, replyStart: start, nil) }
         return needs.map { .held(result, replyStart: start, $0) } ?? .done(result)
     }
 }

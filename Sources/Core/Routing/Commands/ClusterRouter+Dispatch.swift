@@ -14,7 +14,7 @@ public enum Dispatch: Equatable, Sendable {
     case answered(CommandResult, isFromRegion: Bool)
     /// The command was forwarded, or gathered with the other keys of its line.
     case forwarded
-    /// The read went to the key's owner, and waits if another client is filling the key.
+    /// A meta get went to the key's owner, and waits if another client is filling the key.
     case awaitsFill
     /// No node can serve the key now, and the reply says so.
     case refused
@@ -32,16 +32,13 @@ extension ClusterRouter {
     ///   - shards: The node's shards, none of which the caller has locked.
     ///   - line: The whole line of a retrieval, if it can be forwarded as it is.
     ///   - region: The shared memory of the client's account, on a near node.
-    ///   - fillMilliseconds: The time for which a plain read waits for a fill. It is nil if no rule
-    ///     covers the key, and 0 if one does but this read must not wait.
     ///   - reply: The replies built so far for the connection.
     /// - Returns: The outcome.
     @inlinable @_transparent
     public mutating func dispatch(
         _ command: KeyedCommand, _ route: KeyRoute, of connection: inout RoutedConnection,
         in shards: some ShardSet, line: @autoclosure () -> UnsafeRawBufferPointer? = nil,
-        region: (any MirroredRegion)? = nil, fillMilliseconds: UInt32? = nil,
-        reply: inout ReplyBuffer
+        region: (any MirroredRegion)? = nil, reply: inout ReplyBuffer
     ) -> Dispatch {
         routed.removeAll()
         if case .copy(let held) = route, mayReadCopy(command.hash, of: connection.queue) {
@@ -55,7 +52,7 @@ extension ClusterRouter {
             }
             fetchCopy(for: command, held)
         }
-        return passOn(command, route, &connection, line(), region, fillMilliseconds, &reply)
+        return passOn(command, route, &connection, line(), region, &reply)
     }
 
     @usableFromInline
@@ -71,7 +68,7 @@ extension ClusterRouter {
     mutating func passOn(
         _ command: KeyedCommand, _ route: KeyRoute, _ connection: inout RoutedConnection,
         _ line: UnsafeRawBufferPointer?, _ region: (any MirroredRegion)?,
-        _ fillMilliseconds: UInt32?, _ reply: inout ReplyBuffer
+        _ reply: inout ReplyBuffer
     ) -> Dispatch {
         let previousRead = exchange(&connection.lastRead, with: command.hash)
         let (member, isToHolder): (Int, Bool)
@@ -87,8 +84,7 @@ extension ClusterRouter {
         }
         if let region, command.isAnsweredByCopy {
             let read = NearRead(
-                command: command, region: region, member: member, isToHolder: isToHolder,
-                waitsAfterMiss: fillMilliseconds != nil)
+                command: command, region: region, member: member, isToHolder: isToHolder)
             let result = copies.answer(
                 read, of: connection.queue, forwarder, responder, into: &reply)
             if let result { return .answered(result, isFromRegion: true) }
@@ -96,20 +92,17 @@ extension ClusterRouter {
         let queue = queue(of: &connection)
         let isBackedUp = isBackedUp(command.key)
         // Only the owner knows of a fill, so a read that may need the backup node waits for none.
-        if let fillMilliseconds, fillMilliseconds > 0, !isBackedUp,
-            awaitFill(command, milliseconds: fillMilliseconds, of: queue, behind: &reply)
-        {
-            return .awaitsFill
-        }
         if command.waitsForFill, !isBackedUp,
             awaitFill(command.parsed, command.text, lostFrom: nil, of: queue, behind: &reply)
         {
             return .awaitsFill
         }
+        let caller = isBackedUp ? .nobody : fills.waits.caller(connection.caller, of: command.key)
         if case .retrieval(let verb, let exptime, isPart: false) = command.form {
             var sent = PeerCommand(verb, command.hash, ForwardFailure(verb, isPart: false))
             sent.isToHolder = isToHolder
             sent.isBackedUp = isBackedUp
+            sent.caller = caller
             let text =
                 line
                 ?? self.line.loneKey.line(of: command.key, command.hash, verb, exptime: exptime)
@@ -117,7 +110,7 @@ extension ClusterRouter {
         } else {
             if !command.isAnsweredByCopy { connection.lastRead = KeyHash(value: 0) }
             translate(
-                command, for: member, isToHolder: isToHolder,
+                command, of: caller, for: member, isToHolder: isToHolder,
                 followsRead: previousRead == command.hash, of: queue, behind: &reply)
         }
         return .forwarded
@@ -126,8 +119,8 @@ extension ClusterRouter {
     /// Turns a command into the text that is forwarded, or gathers one of a retrieval's keys.
     @inline(never)
     private mutating func translate(
-        _ command: KeyedCommand, for member: Int, isToHolder: Bool, followsRead: Bool,
-        of connection: ConnectionNumber, behind reply: inout ReplyBuffer
+        _ command: KeyedCommand, of caller: Caller, for member: Int, isToHolder: Bool,
+        followsRead: Bool, of connection: ConnectionNumber, behind reply: inout ReplyBuffer
     ) {
         let key = command.key
         let hash = command.hash
@@ -136,15 +129,15 @@ extension ClusterRouter {
         switch command.form {
         case .retrieval(let verb, let exptime, _):
             gather(
-                key, hash, verb, exptime: exptime, isBackedUp: isBackedUp, for: member,
-                of: connection,
-                behind: &reply)
+                key, hash, verb, exptime: exptime, isBackedUp: isBackedUp, caller: caller,
+                for: member, of: connection, behind: &reply)
         case .text(let received), .plainMetaGet(let received):
             let input = received.input
             var sent = PeerCommand(received.command.pointee, hash, in: input.bytes)
             sent.isToHolder = isToHolder
             sent.isBackedUp = isBackedUp
             sent.isFill = isFill
+            sent.caller = caller
             forward(sent, received.text, to: member, of: connection, behind: &reply)
         case .binary(let received, let head):
             let verb = received.command.pointee.verb
@@ -159,6 +152,7 @@ extension ClusterRouter {
             sent.isToHolder = isToHolder
             sent.isBackedUp = isBackedUp
             sent.isFill = isFill
+            sent.caller = caller
             sent.mayFill = received.command.pointee.becomesMetaGet(isText: isText)
             forward(sent, text.unsafeBytes, to: member, of: connection, behind: &reply)
         }

@@ -167,6 +167,9 @@ extension ClusterRouter {
             // still safe, because a new invalidation completes at once if no node holds a copy.
             return enqueue(command, of: &connection, in: &shard)
         }
+        if connection.isPeer, let caller = served?.caller, caller.isRepeat {
+            shard.fills.misses.forgetMiss(of: command.hash, by: caller)
+        }
         if values.isForced {
             shard.store.demote(command.key.bytes, hash: command.hash, at: now.instant)
         }
@@ -194,8 +197,18 @@ extension ClusterRouter {
         isBackedUp: Bool, in shard: inout ShardInstance, reply: inout ReplyBuffer
     ) -> Execution {
         let start = reply.bytes.count
+        if shard.fills.refreshDue <= moment.instant, !isBackedUp,
+            let miss = refresh(by: command, of: &connection, at: moment, in: &shard, reply: &reply)
+        {
+            return miss
+        }
         if let result = command.read(in: &shard, at: moment, reply: &reply) {
-            guard isBackedUp || reply.hasGap else { return .done(result) }
+            guard
+                isBackedUp || reply.hasGap
+                    || result.outcome == .miss
+                        && noteMiss(
+                            of: command.key, command.hash, by: connection, at: moment, in: &shard)
+            else { return .done(result) }
             return conclude(
                 command, result, from: start, for: &connection, in: &shard, reply: &reply)
         }
@@ -208,6 +221,14 @@ extension ClusterRouter {
             return enqueue(command, of: &connection, in: &shard)
         }
         let result = command.run(in: &shard, at: moment, reply: &reply)
+        // Neither a hit with a value nor a store of a key that nobody has missed concerns a fill.
+        let mayConcernFill =
+            result.outcome == .stored
+            ? shard.fills.misses.contains(command.hash)
+            : result.outcome != .hit || result.valueCount == 0
+        if mayConcernFill, !isBackedUp {
+            reviewMisses(after: command, result, of: connection, at: moment, in: &shard)
+        }
         guard
             isBackedUp || reply.hasGap || shard.isHandingOff || shard.fills.hasPendingEvents
                 || result.fill == .lost
@@ -240,7 +261,10 @@ extension ClusterRouter {
         let queue = queue(of: &connection)
         switch (execution, command.head) {
         case (.done, _): return true
-        case (.awaitsFill(_, let start), _):
+        case (.awaitsFill(_, let start, let wait?), _):
+            begin(wait, of: command, from: start, connection, behind: &reply)
+            return true
+        case (.awaitsFill(_, let start, nil), _):
             _ = awaitFill(command.parsed, command.text, lostFrom: start, of: queue, behind: &reply)
             return true
         case (.held(_, let start, let needs), _):
@@ -258,7 +282,9 @@ extension ClusterRouter {
             return true
         case (_, nil): break
         }
-        if expect(execution, describe(command), isPart: command.isPart, of: queue, behind: &reply) {
+        var described = describe(command)
+        described.caller = caller(of: connection, command.key)
+        if expect(execution, described, isPart: command.isPart, of: queue, behind: &reply) {
             return true
         }
         cutOff(&connection, behind: &reply)
@@ -326,9 +352,13 @@ extension ClusterRouter {
         if let request, command.isPart || request.isUnordered { return .skipped }
         let deadline = request?.deadline ?? .distantFuture
         let bound = addressBound(of: connection, command.key)
+        let isExempt =
+            isBackedUp(command.key) || shard.backups.source.covers(command.key.bytes, command.hash)
+        if let queue = connection.queue { fills.held.remove(command.hash, of: queue) }
         return deferred.enqueue(
             command.text, key: command.key.bytes, command.hash, until: deadline,
-            writtenSince: bound, receipt: receiptID(of: command, connection), in: &shard)
+            writtenSince: bound, receipt: receiptID(of: command, connection),
+            caller: isExempt ? .nobody : caller(of: connection, command.key), in: &shard)
     }
 
     /// Reserves a reply slot for a deferred command, or rejects the command if it was not queued.

@@ -27,7 +27,9 @@ extension ClusterRouter {
         _ command: KeyedCommand, notBefore: Version, of connection: RoutedConnection,
         reply: inout ReplyBuffer
     ) -> CommandResult? {
-        if precautions.contains(.deferredCommands), isBehindDeferred(command.hash, connection) {
+        if !precautions.isDisjoint(with: [.deferredCommands, .repeatedRead]),
+            served?.caller.isRepeat == true || isBehindDeferred(command.hash, connection)
+        {
             return nil
         }
         let moment = Moment(

@@ -118,13 +118,15 @@ extension ClusterRouter {
         let host = host
         let bound = key.withUnsafeBytes { addressBound(of: connection, $0) }
         let moment = Moment(now, notBefore: notBefore, writtenSince: bound)
+        let client = key.withUnsafeBytes { isBackedUp($0) ? .nobody : caller(of: connection, $0) }
+        if let queue = connection.queue { fills.held.remove(hash, of: queue) }
         var upload: Upload? = done.upload
         let needs = host.use(hash) { shard -> ReplyNeeds? in
             guard let upload = upload.take() else { return nil }
             shard.rounds.endUpload(hash)
             shard.finishUpload(
-                upload, command, line: line.span.bytes, key: key.span.bytes, hash: hash, at: moment,
-                reply: &reply)
+                upload, command, line: line.span.bytes, key: key.span.bytes, hash: hash, by: client,
+                at: moment, reply: &reply)
             observe(&shard)
             return conclude(
                 .write, of: key.span.bytes, hash, for: &connection, in: &shard, reply: &reply)
@@ -151,6 +153,7 @@ extension ClusterRouter {
     ) -> ClientUpload.End {
         var write = PeerCommand(command.verb, hash, ForwardFailure(command))
         write.isBackedUp = key.withUnsafeBytes { isBackedUp($0) }
+        write.caller = key.withUnsafeBytes { caller(of: connection, $0) }
         let queued = connection.queue
         let route = place.map {
             chooseRoute([command], key.span.bytes, hash, $0, isAlone: false, of: queued)
@@ -197,6 +200,7 @@ extension ClusterRouter {
         let replaces = command.verb == .set || command.verb == .metaSet
         var deletion = PeerCommand(.metaDelete, hash, .silent)
         deletion.isBackedUp = isBackedUp(key)
+        deletion.caller = caller(of: connection, key)
         let place = place(key, hash, isRead: false, isPeer: connection.isPeer)
         guard case .here(let notBefore) = place else {
             if !connection.isPeer { responder.tally.add(.tooLarge) }
@@ -216,7 +220,8 @@ extension ClusterRouter {
         var needs: ReplyNeeds?
         let execution = host.use(hash) { shard -> Execution? in
             if replaces, shard.rounds.isKept(hash) || isBehindDeferred(hash, connection) {
-                return deferDeletion(key, hash, isAwaited: !connection.isPeer, in: &shard)
+                return deferDeletion(
+                    key, hash, by: deletion.caller, isAwaited: !connection.isPeer, in: &shard)
             }
             shard.refuseLargeValue(command, key: key.bytes, hash: hash, at: moment)
             observe(&shard)
@@ -239,13 +244,13 @@ extension ClusterRouter {
     /// - Returns: The deferred command, or nil if the connection does not wait for it. Another
     ///   node's request cannot wait, because its reply is the error.
     private mutating func deferDeletion(
-        _ key: UnsafeRawBufferPointer, _ hash: KeyHash, isAwaited: Bool,
+        _ key: UnsafeRawBufferPointer, _ hash: KeyHash, by caller: Caller, isAwaited: Bool,
         in shard: inout ShardInstance
     ) -> Execution? {
         if isAwaited {
             let execution = deferred.enqueue(
                 Command.quietDeletion(of: key), key: key.bytes, hash,
-                until: .distantFuture, in: &shard)
+                until: .distantFuture, caller: caller, in: &shard)
             if execution != .refused { return execution }
         }
         deferred.deleteLater(key.bytes, hash, in: &shard, at: now.instant)

@@ -8,10 +8,10 @@ public import DataPlane
 public enum Execution: Equatable, Sendable {
     /// The command ran, and its reply is in the buffer.
     case done(CommandResult)
-    /// A meta get found that another client is filling the key, and asked to wait for the value.
+    /// A read found that another client is filling the key, and waits for the value.
     ///
-    /// `replyStart` is the offset of the reply that says so.
-    case awaitsFill(CommandResult, replyStart: Int)
+    /// `replyStart` is the offset of its reply. A meta get that has asked to wait has no times.
+    indirect case awaitsFill(CommandResult, replyStart: Int, FillWait?)
     /// The command ran, and the reply at `replyStart` must wait until its needs are met.
     indirect case held(CommandResult, replyStart: Int, ReplyNeeds)
     /// The command waits for its key's copies to be invalidated; `ticket` identifies it until then.
@@ -33,7 +33,7 @@ public enum Execution: Equatable, Sendable {
     @inlinable
     public var result: CommandResult {
         switch self {
-        case .done(let result), .awaitsFill(let result, _), .held(let result, _, _): result
+        case .done(let result), .awaitsFill(let result, _, _), .held(let result, _, _): result
         case .deferred, .refused, .skipped: .miss
         }
     }

@@ -18,6 +18,8 @@ struct Precautions: OptionSet, Sendable {
     static var repeatedWrite: Self { Self(rawValue: 1 << 3) }
     /// Every value goes to flash before a command uses it; only tests turn this on.
     static var forcedFlash: Self { Self(rawValue: 1 << 4) }
+    /// Another node has repeated a read that waited for a fill, whose first miss no longer counts.
+    static var repeatedRead: Self { Self(rawValue: 1 << 5) }
 
     @inlinable
     init(rawValue: UInt8) { self.rawValue = rawValue }

@@ -18,6 +18,10 @@ public struct RoutedConnection: Sendable {
     public var lastInput = Instant(nanoseconds: .max / 2)
     /// The key of the last command that this node did not serve itself, if that was a read.
     var lastRead = KeyHash(value: 0)
+    /// The client, as the owners of its keys know it.
+    public var caller = Caller.nobody
+    /// The part of the last command, while a read of its request may wait for a fill.
+    @usableFromInline var lastPart = RequestPart.other
 
     /// Creates the handle of a new connection, which the event loop identifies by `client`.
     public init(_ client: UInt, isPeer: Bool = false, takesPartialReplies: Bool = false) {

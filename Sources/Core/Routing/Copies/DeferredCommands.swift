@@ -120,12 +120,14 @@ struct DeferredCommands: ~Copyable {
     ///   - deadline: The time after which the command must not run.
     ///   - writtenSince: The bound of the address at which the client asked.
     ///   - receipt: The ID of the receipt that the command leaves, if any.
+    ///   - caller: The client that has sent the command.
     ///   - shard: The key's shard, whose lock is held.
     /// - Returns: The ticket for ``expect(_:ticket:_:)``, or a refusal if too many commands are
     ///   waiting.
     mutating func enqueue(
         _ text: [UInt8], key: RawSpan, _ hash: KeyHash, until deadline: Instant,
-        writtenSince: UInt64 = 0, receipt: UInt64? = nil, in shard: inout ShardInstance
+        writtenSince: UInt64 = 0, receipt: UInt64? = nil, caller: Caller = .nobody,
+        in shard: inout ShardInstance
     ) -> Execution {
         guard replies.count < WaitReason.copies.limit.count else { return .refused }
         // Read the clock again, so that a slow event loop iteration does not shorten the time that
@@ -136,6 +138,7 @@ struct DeferredCommands: ~Copyable {
             ticket: ticket, bytes: text, key: key.withUnsafeBytes { Array($0) },
             deadline: deadline, writtenSince: writtenSince)
         command.receipt = receipt
+        command.caller = caller
         guard shard.rounds.enqueue(command, hash, at: now, effects: &effects) else {
             return .refused
         }
@@ -313,7 +316,7 @@ extension DeferredCommands {
     ) {
         var answer = NearNote()
         answer.grants = note.fetches.map {
-            grant($0, to: holder, epoch: frame.epoch, gate, at: now)
+            grant($0, to: holder, in: frame, gate, at: now)
         }
         // If the release is ignored, the write invalidates the copy like any other.
         if let release = note.release { _ = apply(release, of: holder) }
@@ -328,13 +331,15 @@ extension DeferredCommands {
     }
 
     private mutating func grant(
-        _ fetch: NearFetch, to holder: NodeID, epoch: UInt64, _ gate: UnsafePointer<ServeGate>?,
+        _ fetch: NearFetch, to holder: NodeID, in frame: PeerFrame,
+        _ gate: UnsafePointer<ServeGate>?,
         at now: ClockReading
     ) -> NearGrant {
         let hash = KeyHash(of: fetch.key.span.bytes)
         var grant = NearGrant(number: fetch.number, hash: hash)
         // Provide no copy if the holder's routing table is newer, because the key may have moved.
-        guard host.copiesHotKeys, let gate, epoch <= gate.pointee.table.epoch, !fetch.key.isEmpty,
+        guard host.copiesHotKeys, let gate, frame.epoch <= gate.pointee.table.epoch,
+            !fetch.key.isEmpty,
             case .serve(let notBefore) = ServeGate.verdict(gate, fetch.key.span.bytes, hash)
         else { return grant }
         if !fetch.isHot, fetch.key.withUnsafeBytes(host.forbidsCopies) {
@@ -348,7 +353,8 @@ extension DeferredCommands {
                 $0.mayKeep(holder, session: fetch.session, at: now.instant)
             }
             guard mayKeep else { return false }
-            fetch.answer(&grant, of: holder, in: &shard, at: moment, effects: &effects)
+            fetch.answer(
+                &grant, of: holder, for: frame.caller, in: &shard, at: moment, effects: &effects)
             return grant.refusal == .directoryFull && shard.rounds.hasRounds
         }
         if startsRound { watch(host.shard(of: hash)) }

@@ -22,8 +22,6 @@ struct NearRead {
     let member: Int
     /// True if that member is not the key's owner, so it cannot grant a copy.
     let isToHolder: Bool
-    /// True if a miss must reach the owner, because it may make the client wait for a fill.
-    let waitsAfterMiss: Bool
 
     /// The flags of a meta get, or nil for other reads.
     private var meta: MetaArguments? {
@@ -34,7 +32,7 @@ struct NearRead {
     }
 
     /// True if a known miss can answer the read.
-    var acceptsMiss: Bool { !waitsAfterMiss && meta?.has("N") != true }
+    var acceptsMiss: Bool { meta?.has("N") != true }
 
     /// True if the owner's reply contains the value.
     var bringsValue: Bool { !isToHolder && meta?.has("v") != false }

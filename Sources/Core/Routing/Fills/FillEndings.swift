@@ -9,7 +9,9 @@ struct FillEndings: Sendable {
 
     private let loop, loops: Int
     /// The links to the nodes that wait for a fill lease to end, keyed by the key's hash.
-    private var listeners: [UInt64: [ConnectionNumber]] = [:]
+    ///
+    /// No node waits any more from the time that goes with them.
+    private var listeners: [UInt64: (links: [ConnectionNumber], until: Instant)] = [:]
     /// True if another node is waiting for a fill lease to end.
     var hasListeners: Bool { !listeners.isEmpty }
     /// The fill leases that have ended but have not been reported to the event loops yet.
@@ -60,7 +62,7 @@ struct FillEndings: Sendable {
     /// Removes and returns the keys whose fill leases have ended, each with the nodes to notify.
     mutating func takeEnded() -> [(hash: KeyHash, listeners: [ConnectionNumber])] {
         defer { over.removeAll(keepingCapacity: true) }
-        return over.map { ($0, listeners.removeValue(forKey: $0.value) ?? []) }
+        return over.map { ($0, listeners.removeValue(forKey: $0.value)?.links ?? []) }
     }
 
     // MARK: Subscriptions
@@ -85,16 +87,30 @@ struct FillEndings: Sendable {
         _ hash: KeyHash, for node: ConnectionNumber, in shards: borrowing some ShardSet,
         at now: Instant
     ) -> Bool {
-        guard listeners.count < Self.listenerLimit, listen(hash, in: shards, at: now) else {
-            return false
-        }
-        let known = listeners[hash.value] ?? []
-        if !known.contains(node) { listeners[hash.value] = known + [node] }
+        listen(hash, in: shards, at: now) && add(node, for: hash, until: .distantFuture)
+    }
+
+    /// Asks a locked shard to notify this event loop when a key's lease of either kind ends.
+    mutating func listen(_ hash: KeyHash, in shard: inout ShardInstance, at now: Instant) {
+        shard.fills.misses.listen(hash, loop: loop)
+        guard shard.fills.isActive, shard.fills.listen(hash, loop: loop, at: now) else { return }
+        if !shards.contains(shard.index) { shards.append(shard.index) }
+    }
+
+    /// Passes this loop's next notification about a key on to another node.
+    ///
+    /// Returns false if other nodes wait for too many keys.
+    mutating func add(_ node: ConnectionNumber, for hash: KeyHash, until: Instant) -> Bool {
+        guard listeners.count < Self.listenerLimit else { return false }
+        var known = listeners.removeValue(forKey: hash.value) ?? ([], until)
+        if !known.links.contains(node) { known.links.append(node) }
+        listeners[hash.value] = (known.links, max(known.until, until))
         return true
     }
 
     /// Expires the fill leases that have timed out, and queues notifications for them.
     mutating func step(in shards: borrowing some ShardSet, at now: Instant) {
+        listeners = listeners.filter { now < $0.value.until }
         for number in self.shards {
             endings += shards.use(number) { shard in
                 shard.fills.step(at: now)

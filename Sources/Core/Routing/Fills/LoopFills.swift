@@ -2,7 +2,7 @@
 // missing key while other clients wait.
 //
 // 1. A lease ends if the winner disconnects, even if the winner is a client of another node.
-// 2. When a lease ends, each waiting read is retried at the key's current owner.
+// 2. When a lease ends, each waiting read is asked again.
 internal import Coherence
 internal import DataPlane
 internal import MemcacheProtocol
@@ -11,11 +11,9 @@ internal import Primitives
 /// The fill leases held by one event loop's clients, and the reads waiting for other clients'
 /// fills.
 struct LoopFills {
-    /// A lease held by a client of this event loop, which is released if the client disconnects.
+    /// A lease that a client's meta get has won, which is released if the client disconnects.
     private struct Win {
         var hash: KeyHash
-        /// The time at which the client won the lease.
-        var since: Instant
         /// The remote node that granted the lease and the request number, or nil for a local lease.
         var owner: (id: NodeID, request: UInt64)?
     }
@@ -28,9 +26,13 @@ struct LoopFills {
     /// The maximum total size of replies to waiting reads in one event loop iteration.
     ///
     /// The limit is needed because a thousand clients may be waiting for the same large value.
-    private static let turnBytes = 4 << 20
+    static let turnBytes = 4 << 20
     /// The interval at which waiting reads and leases are checked for timeouts.
     private static let stepInterval = Interval.milliseconds(10)
+    /// The time between two patterns that the loop tells other owners, and the allowed burst.
+    ///
+    /// Keys that contain names can make every fill a new pattern.
+    static let newsInterval = Interval.milliseconds(20), newsBurst: Int64 = 256
 
     private let host: any RouterHost
     var reads = WaitingReads()
@@ -38,21 +40,28 @@ struct LoopFills {
     var endings: FillEndings
     /// The leases held by each client, oldest first.
     private var wins: [ConnectionNumber: [Win]] = [:]
+    /// The leases that clients have taken with plain reads.
+    var held = HeldMisses()
+    var waits = FillWaits()
+    /// The advice for the reply to the request that is being served, if that has any.
+    var advice: [FillAdvice] = []
     private var nextStep = Instant(nanoseconds: 0)
+    /// The time until which the patterns that were told have used up their allowance.
+    private var newsEnd = Instant.distantPast
 
     init(_ host: any RouterHost) {
         self.host = host
         endings = FillEndings(loop: host.loop, of: host.loops)
     }
 
-    /// True if ``finishTurn(at:hasRoom:_:_:)`` has work, now or later.
+    /// True if the end of a turn has work, now or later.
     @inline(__always)
     var isBusy: Bool {
         endings.hasUndistributed || endings.hasEnded || reads.hasReady || reads.isWaiting
-            || endings.hasListeners
+            || endings.hasListeners || reads.givenUp > 0
     }
 
-    /// Returns the time by which ``finishTurn(at:hasRoom:_:_:)`` must be called, while it is busy.
+    /// Returns the time by which the next turn must end, while it is busy.
     func nextDeadline(after now: Instant) -> Instant {
         if endings.hasUndistributed || endings.hasEnded { return now }
         return reads.hasReady ? now + .milliseconds(1) : nextStep
@@ -82,7 +91,7 @@ struct LoopFills {
         if responder.replies.client(of: connection) == nil {
             shard.fills.release(grant.hash, by: holder, at: responder.now)
         } else if request == nil {
-            note(Win(hash: grant.hash, since: responder.now), of: connection)
+            note(Win(hash: grant.hash), of: connection)
         }
         endings.collect(from: &shard)
     }
@@ -95,20 +104,26 @@ struct LoopFills {
         wins[connection] = known
     }
 
-    /// Returns true if this client recently won the fill lease of a key.
-    ///
-    /// Many clients read the key again after winning, and would otherwise wait for their own fill.
-    /// Only the first such read returns true, because by a later read the key may have been filled
-    /// and gone missing again.
-    mutating func isFilling(_ hash: KeyHash, _ connection: ConnectionNumber, at now: Instant)
-        -> Bool
+    /// Takes what a command has left in its shard, and returns its lease and its advice, if any.
+    mutating func takeEvents(of shard: inout ShardInstance, _ forwarder: inout Forwarder)
+        -> (grant: FillLeases.Grant?, advice: FillAdvice?)
     {
-        let begin = now - FillLeases.firstLength
-        guard
-            let place = wins[connection]?.firstIndex(where: { $0.hash == hash && $0.since > begin })
-        else { return false }
-        wins[connection]?[place].since = .distantPast
-        return true
+        let now = forwarder.now
+        if let news = shard.fills.takeNews(), newsEnd < now + Self.newsInterval * Self.newsBurst {
+            newsEnd = max(newsEnd, now) + Self.newsInterval
+            forwarder.tellOwners(.filledPattern(news))
+        }
+        endings.collect(from: &shard)
+        return (shard.fills.takeGrant(), shard.fills.takeAdvice())
+    }
+
+    /// Ends the lease that a plain read has taken, because its client has disconnected.
+    mutating func release(_ hash: KeyHash, by caller: Caller) {
+        let host = host
+        host.use(hash) { shard in
+            shard.fills.release(hash, by: caller)
+            endings.collect(from: &shard)
+        }
     }
 
     /// Releases a fill lease because the client that held it has disconnected.
@@ -147,72 +162,92 @@ struct LoopFills {
                 release(win.hash, of: connection, request: nil, at: now)
             }
         }
-    }
-
-    // MARK: Requests to the owner
-
-    /// Sends a connection's waiting read to the key's owner.
-    ///
-    /// Returns the size of the reply if the read was executed locally, otherwise 0.
-    @discardableResult
-    mutating func ask(
-        _ connection: ConnectionNumber, at now: ClockReading, _ forwarder: inout Forwarder,
-        _ responder: inout Responder
-    ) -> Int {
-        guard let read = reads.read(of: connection) else { return 0 }
-        guard host.leaseCells != nil else { return askHere(read, connection, at: now, &responder) }
-        forwarder.ask(for: read, of: connection, &responder)
-        return 0
-    }
-
-    /// Executes a waiting read locally, on a standalone node.
-    private mutating func askHere(
-        _ read: WaitingRead, _ connection: ConnectionNumber, at now: ClockReading,
-        _ responder: inout Responder
-    ) -> Int {
-        let host = host
-        let moment = Moment(now, notBefore: .lowest)
-        let command = QueuedCommand(
-            ticket: 0, bytes: read.text, key: read.key, deadline: read.deadline)
-        let (answer, isLost) = host.use(read.hash) { shard in
-            var output = ReplyBuffer(capacity: 256)
-            let result = host.run(command, in: &shard, at: moment, reply: &output).result
-            var answer = shard.takeFlat(&output)
-            if let classic = read.classic, result.outcome != .refused {
-                // `get` and `gets` cannot express fill leases, so reply with only a value or a
-                // miss.
-                if result.outcome == .hit && result.fill == .none {
-                    shard.appendHit(
-                        classic, key: read.key.span.bytes, hash: read.hash, at: moment,
-                        reply: &output)
-                }
-                output.bytes.append(ReplyText.end)
-                answer = shard.takeFlat(&output)
+        for lease in held.takeAll(of: connection, at: now) {
+            if let owner = lease.owner {
+                forwarder.sendMessage(.missGivenUp(lease.hash, by: lease.caller), to: owner)
+            } else {
+                release(lease.hash, by: lease.caller)
             }
-            if let grant = shard.fills.takeGrant() {
-                bind(grant, to: connection, request: nil, in: &shard, responder)
-            }
-            endings.collect(from: &shard)
-            return (answer, result.fill == .lost)
         }
-        if isLost {
-            lose(connection, answer, read.hash, &responder)
-        } else {
-            reads.answer(connection, with: answer, &responder)
-        }
-        return answer.count
     }
 
-    /// Makes a client wait while another client fills a key that this node owns.
-    mutating func lose(
-        _ connection: ConnectionNumber, _ reply: [UInt8], _ hash: KeyHash,
+    // MARK: Plain reads
+
+    /// Records that a client's plain read has taken a lease, and ends that client's waits.
+    mutating func hold(
+        _ advice: FillAdvice, of caller: Caller, _ connection: ConnectionNumber,
+        from owner: NodeID?,
         _ responder: inout Responder
     ) {
-        let isHeld = endings.listen(hash, in: host, at: responder.now)
-        reads.lose(connection, reply, isHeld: isHeld, &responder)
+        guard let queue = responder.replies.connections.find(connection) else { return }
+        let now = responder.now
+        let lease = HeldMisses.Lease(
+            hash: advice.hash, owner: owner, caller: caller, overdue: now + advice.overdue)
+        held.add(lease, of: connection, at: now)
+        if queue.pointee.keys.request.waitsSince != nil { reads.giveUp(connection, &responder) }
     }
 
-    /// Handles the owner's reply to a forwarded read, recording any fill lease that the read won.
+    /// Binds another node's link to a lease that it has taken or may wait for.
+    ///
+    /// Returns false if the node could not be told when the lease ends.
+    mutating func subscribe(
+        _ link: ConnectionNumber, to advice: FillAdvice, in shard: inout ShardInstance,
+        at now: Instant
+    ) -> Bool {
+        guard advice.isHolder else {
+            endings.listen(advice.hash, in: &shard, at: now)
+            return endings.add(link, for: advice.hash, until: now + advice.overdue)
+        }
+        shard.fills.misses.bind(advice.hash, to: holder(link, nil).connection)
+        return true
+    }
+
+    /// Returns the times of a plain read's wait for some fills, or nil if it must not wait.
+    ///
+    /// A read of several keys is given up as soon as one of their fills is overdue.
+    mutating func wait(
+        for advice: [FillAdvice], _ key: UnsafeRawBufferPointer, of connection: ConnectionNumber,
+        slot: Int, since arrival: Instant, _ responder: inout Responder
+    ) -> FillWait? {
+        let now = responder.now
+        guard let queue = responder.replies.connections.find(connection),
+            case let request = queue.pointee.keys.request, slot >= request.firstSlot,
+            !held.holdsAny(connection, at: now), reads.hasRoom(for: 0, of: connection),
+            wins[connection]?.contains(where: { win in advice.contains { $0.hash == win.hash } })
+                != true,
+            let expected = advice.map(\.expected).max(), let overdue = advice.map(\.overdue).min()
+        else { return nil }
+        let since = request.waitsSince ?? arrival
+        let account = host.account(of: queue.pointee.client)
+        let deadline = since + waits.longest(for: key, account: account, at: now)
+        guard now + expected < deadline else { return nil }
+        queue.pointee.keys.request.waitsSince = since
+        return FillWait(until: now + overdue, deadline: deadline)
+    }
+
+    /// Lets a plain read wait, and keeps the reply that it gets if the wait is given up.
+    mutating func begin(
+        _ wait: FillWait, of request: PendingRequest, _ route: WaitingRead.Route, _ text: [UInt8],
+        for hashes: [KeyHash], keeping reply: [UInt8]
+    ) {
+        if !request.caller.isRepeat { host.notify(.fillWaits(begun: 1, givenUp: 0)) }
+        reads.insert(
+            WaitingRead(
+                request: request, route: route, text: text, hashes: hashes, deadline: wait.deadline,
+                losingReply: reply, state: .waiting(until: wait.until)))
+        nextStep = min(nextStep, wait.until, wait.deadline)
+    }
+
+    // MARK: Meta gets
+
+    /// Makes a meta get wait while another client fills a key that this node owns.
+    mutating func lose(_ read: WaitingRead, _ reply: [UInt8], _ responder: inout Responder) {
+        let isHeld = endings.listen(read.request.hash, in: host, at: responder.now)
+        if read.losingReply.isEmpty { host.notify(.fillWaits(begun: 1, givenUp: 0)) }
+        reads.lose(read.id, reply, isHeld: isHeld, &responder)
+    }
+
+    /// Handles the owner's reply to a forwarded meta get, and records any lease that it has won.
     mutating func handleReply(
         _ reply: PeerReply, to request: PendingRequest, _ identifier: UInt64, from owner: NodeID,
         _ forwarder: inout Forwarder, _ responder: inout Responder
@@ -220,33 +255,29 @@ struct LoopFills {
         if reply.fill == .won, responder.replies.client(of: request.connection) == nil {
             forwarder.sendMessage(.fillGivenUp(request.hash, request: identifier), to: owner)
         } else if reply.fill == .won {
-            let win = Win(hash: request.hash, since: forwarder.now, owner: (owner, identifier))
-            note(win, of: request.connection)
+            note(Win(hash: request.hash, owner: (owner, identifier)), of: request.connection)
         }
-        if reads.handleReply(request, reply, &responder) {
-            let key = forwarder.asGuest == nil ? nil : reads.key(of: request.connection)
-            if forwarder.asGuest != nil && key == nil { return }
-            forwarder.sendMessage(
-                key.map { .fillOfKeyAwaited($0) } ?? .fillAwaited(request.hash), to: owner)
+        let id = WaitingRead.ID(request)
+        guard request.waitsForFill, reply.fill == .lost, let read = reads[id] else {
+            if request.waitsForFill { reads.take(id) }
+            return responder.complete(request, with: reply.bytes)
         }
+        if read.losingReply.isEmpty { host.notify(.fillWaits(begun: 1, givenUp: 0)) }
+        reads.lose(id, Array(reply.bytes), isHeld: true, &responder)
+        guard reads[id] != nil else { return }
+        let key = forwarder.asGuest == nil ? nil : forwarder.parser.key(of: read.text)
+        forwarder.sendMessage(
+            key.map { .fillOfKeyAwaited($0) } ?? .fillAwaited(request.hash), to: owner)
     }
 
-    // MARK: Waiting
+    // MARK: Turns
 
-    /// Checks fill timeouts, reports the fill leases that have ended, and retries waiting reads.
-    ///
-    /// This runs at the end of each event loop iteration. If `hasRoom` is false, clients are behind
-    /// in reading their replies, so only one read is retried.
-    mutating func finishTurn(
-        at now: ClockReading, hasRoom: Bool, _ forwarder: inout Forwarder,
-        _ responder: inout Responder
-    ) {
-        if now.instant >= nextStep {
-            nextStep = now.instant + Self.stepInterval
-            endings.step(in: host, at: now.instant)
-            for connection in reads.takeDue(at: now.instant, &responder) {
-                ask(connection, at: now, &forwarder, &responder)
-            }
+    /// Checks the timeouts of leases and waits, and reports the leases that have ended.
+    mutating func step(at now: Instant, _ forwarder: inout Forwarder, _ responder: inout Responder)
+    {
+        if now >= nextStep {
+            endings.step(in: host, at: now)
+            nextStep = min(now + Self.stepInterval, reads.step(at: now, &responder))
         }
         for (loop, hash) in endings.distribute() { host.notify(.mail(.fillOver(hash), loop: loop)) }
         for (hash, listeners) in endings.takeEnded() {
@@ -256,11 +287,12 @@ struct LoopFills {
             for node in listeners { responder.replies.append(frame, message.protobuf, to: node) }
             reads.leaseHasEnded(hash)
         }
-        var bytes = 0
-        while bytes < Self.turnBytes, let connection = reads.nextReady(at: now.instant, &responder)
-        {
-            bytes += ask(connection, at: now, &forwarder, &responder)
-            guard hasRoom else { break }
+    }
+
+    /// Reports the waits that were given up.
+    mutating func finishTurn() {
+        if reads.givenUp > 0 {
+            host.notify(.fillWaits(begun: 0, givenUp: exchange(&reads.givenUp, with: 0)))
         }
         if !isBusy { endings.rest() }
     }

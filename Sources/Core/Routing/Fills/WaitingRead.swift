@@ -2,17 +2,41 @@ internal import DataPlane
 internal import MemcacheProtocol
 internal import Primitives
 
-/// A read that missed and can wait for another client to fill the key.
+/// A read that has missed, and can wait for another client to fill its keys.
 struct WaitingRead: Sendable {
+    /// The way in which a read is asked again.
+    enum Route: Equatable, Sendable {
+        /// A meta get with `P` pauses its connection, so it can follow its key to any owner.
+        case requested
+        /// A plain read of a key that this node owns.
+        case local
+        /// A plain read goes over its first link, so that its connection's writes stay behind it.
+        case link(Int)
+    }
+
     /// The state of a waiting read.
     enum State: Sendable {
-        /// The read has been sent to the key's owner.
+        /// The meta get has been sent to the key's owner.
         case asked
-        /// Another client holds the fill lease. The read is retried when the lease ends, or at
-        /// `askAt` at the latest.
-        case waiting(askAt: Instant)
-        /// The lease has ended, and the read should be retried.
+        /// Another client holds the fill lease, and the read waits until this time at the most.
+        case waiting(until: Instant)
+        /// The lease has ended, and the read should be asked again.
         case ready
+    }
+
+    /// Identifies a read among those of its event loop.
+    struct ID: Hashable, Comparable, Sendable {
+        let connection: ConnectionNumber
+        let slot: Int
+        let part: Int32
+
+        init(_ request: PendingRequest) {
+            (connection, slot, part) = (request.connection, request.slot, request.part)
+        }
+
+        static func < (one: ID, other: ID) -> Bool {
+            (one.connection, one.slot, one.part) < (other.connection, other.slot, other.part)
+        }
     }
 
     /// The first and longest retry delay, used if the owner reports no fill lease.
@@ -21,58 +45,33 @@ struct WaitingRead: Sendable {
     private static let firstPause = Interval.milliseconds(10)
     private static let longestPause = Interval.milliseconds(200)
 
-    /// The command to send to the owner.
+    /// The request, which names the read's slot in its connection's reply queue.
+    var request: PendingRequest
+    let route: Route
+    /// The command to ask again.
     let text: [UInt8]
-    /// The decoded key.
-    let key: [UInt8]
-    /// The hash of the key.
-    let hash: KeyHash
-    /// The time at which the client stops waiting and gets a miss.
+    /// The keys whose leases the read waits for.
+    let hashes: [KeyHash]
+    /// The time at which the client stops waiting.
     let deadline: Instant
-    /// The client's command if it was `get` or `gets`, or nil for a meta get.
-    let classic: Verb?
-    /// The reply to send if the owner is unreachable.
-    let failure: ForwardFailure
-    /// The read's slot in its connection's reply queue.
-    var slot = 0
-    var state = State.asked
-    /// The reply to send if the wait times out.
+    /// The reply to send if the wait is given up.
     var losingReply: [UInt8] = []
+    var state = State.asked
     var pause = Self.firstPause
     /// True if the read may keep waiting, which it must not once the client has stopped sending.
     var mayWait = true
 
-    /// The read as a command to forward to the key's owner.
-    var command: PeerCommand {
-        var command = PeerCommand(classic ?? .metaGet, hash, failure)
-        command.mayFill = true
-        command.waitsForFill = true
-        return command
-    }
+    var id: ID { ID(request) }
+
+    /// The memory that the read takes for its command and its reply.
+    var byteCount: Int { text.count + losingReply.count }
+
+    /// True if the read is asked again when the fill is overdue, because the lease then passes on.
+    var outlastsLeases: Bool { route == .requested || request.caller.isRuled }
 
     /// Returns the current retry delay and doubles the next one.
     mutating func nextPause() -> Interval {
         defer { pause = min(pause * 2, Self.longestPause) }
         return pause
-    }
-
-    /// Returns the meta get that is sent to the owner in place of a client's `get` or `gets`.
-    ///
-    /// On a miss, the meta get creates a placeholder item (a stub) that lasts long enough for a
-    /// slow backend to respond. Non-meta commands do not see the stub.
-    static func question(for key: UnsafeRawBufferPointer) -> [UInt8] {
-        var text = ByteWriter(capacity: 400)
-        // Do not encode the key in base64, because a long key would then exceed the length limit.
-        text.append("mg ")
-        text.append(unsafe: key)
-        text.append(" f c v N30\r\n")
-        return Array(text.unsafeBytes)
-    }
-}
-
-extension PeerReply {
-    /// Converts the reply to a waiting read into the format that its client expects.
-    func shaped(for read: WaitingRead) -> [UInt8] {
-        read.classic.map { classic($0, read.key) } ?? Array(bytes)
     }
 }

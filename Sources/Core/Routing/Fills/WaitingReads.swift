@@ -1,220 +1,203 @@
-// Reads that wait while another client fills their key (`mg key v N30 P500`).
+// Reads that wait while another client fills their key: plain reads, and `mg key v N30 P500`.
 //
-//     begin ─▶ asked ─▶ a value, or a fill lease ─▶ reply
-//                   └─▶ another client has the lease ─▶ waiting ─▶ the lease ends ─▶ asked again
-//                                                              └─▶ timeout ─▶ miss
+//     asked ─▶ a value, or a fill lease ─▶ reply
+//           └▶ another client has the lease ─▶ waiting ─▶ the lease ends ─▶ asked again
+//                                                      └▶ given up ─▶ the reply that was kept
 //
 // The reads wait on the client's node, whichever node owns the key. That node is notified once when
-// the lease ends, and then retries each of its clients' reads. Nothing waits at the owner, so
+// the lease ends, and then asks again for each of its clients. Nothing waits at the owner, so
 // requests on a link are always answered immediately.
 internal import DataPlane
 internal import Primitives
 
-/// The reads on one event loop that wait for another client to fill a key, at most one per
-/// connection.
+/// The reads on one event loop that wait for another client to fill a key.
 struct WaitingReads: Sendable {
-    /// The longest time that a read waits to be told that a fill lease has ended.
+    /// The most reads of one connection that wait; further ones get their replies.
+    static let connectionLimit = 64
+    /// The longest time that a meta get waits to be told that a fill lease has ended.
     ///
-    /// The read is then retried anyway, because the key may have a new owner.
+    /// It is then asked again anyway, because the key may have a new owner.
     private static let retryDelay = Interval.milliseconds(500)
 
-    private var reads: [ConnectionNumber: WaitingRead] = [:]
-    /// The connections waiting for a lease to end, keyed by the key's hash, in arrival order.
-    private var waiting: [UInt64: [ConnectionNumber]] = [:]
-    private var waitingCount = 0
-    /// The connections whose reads should be retried, oldest first.
-    private var ready: ArraySlice<ConnectionNumber> = []
+    private var reads: [ConnectionNumber: [WaitingRead]] = [:]
+    /// The reads that wait for a lease to end, keyed by the key's hash.
+    private var waiting: [UInt64: Set<WaitingRead.ID>] = [:]
+    /// The reads that should be asked again, oldest first.
+    private var ready: ArraySlice<WaitingRead.ID> = []
+    private var size = (count: 0, bytes: 0)
+    /// The waits that were given up since the caller last took the number.
+    var givenUp = 0
+
     /// True if any read is waiting for a lease to end.
-    var isWaiting: Bool { waitingCount > 0 }
-    /// True if any read is ready to be retried.
+    var isWaiting: Bool { !waiting.isEmpty }
+    /// True if any read is ready to be asked again.
     var hasReady: Bool { !ready.isEmpty }
+    /// All reads, in no particular order.
+    var all: some Sequence<WaitingRead> { reads.values.joined() }
 
-    /// Reserves a reply slot for a read that may wait, and pauses the connection until it is
-    /// answered.
-    mutating func begin(
-        _ read: WaitingRead, of connection: ConnectionNumber, _ responder: inout Responder
-    ) {
-        guard let queue = responder.replies.connections.find(connection) else { return }
-        // This read may create a placeholder item, so later commands must not overtake it.
-        if read.failure.isOfChange { queue.pointee.keys.markOrdered(read.hash) }
-        var read = read
-        read.slot = responder.reserveReply(read.hash, queue)
-        responder.pause(queue, for: .fill)
-        reads[connection] = read
+    /// Returns true if a connection's further read of this size may wait.
+    func hasRoom(for bytes: Int, of connection: ConnectionNumber) -> Bool {
+        let limit = WaitReason.fill.limit
+        return size.count < limit.count && size.bytes + bytes <= limit.bytes
+            && reads[connection]?.count ?? 0 < Self.connectionLimit
     }
 
-    /// Returns a connection's pending read, if it has one.
-    func read(of connection: ConnectionNumber) -> WaitingRead? { reads[connection] }
+    /// Returns a read, unless it has been answered.
+    subscript(id: WaitingRead.ID) -> WaitingRead? { reads[id.connection]?.first { $0.id == id } }
 
-    /// Removes a connection's read after it was answered or the connection closed.
+    /// Returns true if one of a connection's plain reads waits.
+    func hasPlainRead(of connection: ConnectionNumber) -> Bool {
+        reads[connection]?.contains { $0.route != .requested } ?? false
+    }
+
+    // MARK: Adding and removing
+
+    /// Adds a read in its state.
+    mutating func insert(_ read: WaitingRead) {
+        reads[read.request.connection, default: []].append(read)
+        size = (size.count + 1, size.bytes + read.byteCount)
+        switch read.state {
+        case .asked: break
+        case .waiting: for hash in read.hashes { waiting[hash.value, default: []].insert(read.id) }
+        case .ready: ready.append(read.id)
+        }
+    }
+
+    /// Removes and returns a read.
+    @discardableResult
+    mutating func take(_ id: WaitingRead.ID) -> WaitingRead? {
+        guard let place = reads[id.connection]?.firstIndex(where: { $0.id == id }),
+            let read = reads[id.connection]?.remove(at: place)
+        else { return nil }
+        if reads[id.connection]?.isEmpty == true { reads[id.connection] = nil }
+        size = (size.count - 1, size.bytes - read.byteCount)
+        for hash in read.hashes {
+            waiting[hash.value]?.remove(id)
+            if waiting[hash.value]?.isEmpty == true { waiting[hash.value] = nil }
+        }
+        return read
+    }
+
+    /// Removes a connection's reads after they were answered or the connection closed.
     mutating func remove(_ connection: ConnectionNumber) {
-        if !reads.isEmpty { reads.removeValue(forKey: connection) }
+        guard !reads.isEmpty else { return }
+        for read in reads[connection] ?? [] { take(read.id) }
     }
 
-    // MARK: Replies
+    // MARK: Giving up
 
-    /// Completes a connection's read with `reply`.
-    mutating func answer(
-        _ connection: ConnectionNumber, with reply: [UInt8], _ responder: inout Responder
+    /// Answers a read that was removed with the reply that it has kept.
+    mutating func giveUp(_ read: WaitingRead, _ responder: inout Responder) {
+        givenUp += 1
+        read.losingReply.withUnsafeBytes { responder.complete(read.request, with: $0) }
+    }
+
+    /// Answers a connection's waiting plain reads at once.
+    mutating func giveUp(_ connection: ConnectionNumber, _ responder: inout Responder) {
+        for read in reads[connection] ?? [] where read.route != .requested {
+            take(read.id)
+            giveUp(read, &responder)
+        }
+    }
+
+    /// Answers all waiting plain reads at once.
+    mutating func giveUpAll(_ responder: inout Responder) {
+        for connection in reads.keys.sorted() { giveUp(connection, &responder) }
+    }
+
+    /// Makes a connection's meta get accept the owner's next reply, or answers it if `isAtOnce`.
+    ///
+    /// A read that is in flight to the owner is answered by that owner's reply.
+    mutating func endRequestedWait(
+        of connection: ConnectionNumber, isAtOnce: Bool, _ responder: inout Responder
     ) {
-        guard let read = reads.removeValue(forKey: connection) else { return }
-        responder.tally.add(.getMiss)
-        responder.replies.complete(read.slot, of: connection, with: reply)
+        guard var read = reads[connection]?.first(where: { $0.route == .requested }) else { return }
+        take(read.id)
+        if isAtOnce, case .waiting = read.state { return giveUp(read, &responder) }
+        read.mayWait = false
+        insert(read)
     }
 
-    /// Suspends a read because another client holds the fill lease, or answers it if it cannot
+    // MARK: Meta gets
+
+    /// Suspends a meta get because another client holds the fill lease, or answers it if it cannot
     /// wait.
     ///
     /// - Parameters:
-    ///   - connection: The client's connection.
+    ///   - id: The read.
     ///   - reply: The reply to send if the wait times out.
     ///   - isHeld: True if a notification will arrive when the lease ends. If false, the read is
-    ///     retried after a short delay.
+    ///     asked again after a short delay.
     ///   - responder: The event loop's responder.
     mutating func lose(
-        _ connection: ConnectionNumber, _ reply: [UInt8], isHeld: Bool,
-        _ responder: inout Responder
+        _ id: WaitingRead.ID, _ reply: [UInt8], isHeld: Bool, _ responder: inout Responder
     ) {
-        guard var read = reads[connection] else { return }
+        guard var read = take(id) else { return }
         let now = responder.now
-        guard read.mayWait, now < read.deadline, waitingCount < WaitReason.fill.limit.count else {
-            return answer(connection, with: reply, &responder)
-        }
         read.losingReply = reply
-        let patience = isHeld ? Self.retryDelay : read.nextPause()
-        read.state = .waiting(askAt: now + patience)
-        reads[connection] = read
-        waiting[read.hash.value, default: []].append(connection)
-        waitingCount += 1
+        guard read.mayWait, now < read.deadline, hasRoom(for: read.byteCount, of: id.connection)
+        else { return giveUp(read, &responder) }
+        read.state = .waiting(until: now + (isHeld ? Self.retryDelay : read.nextPause()))
+        insert(read)
     }
 
-    /// Handles the owner's reply to a request that may win a fill lease.
-    ///
-    /// - Parameters:
-    ///   - request: The request, as returned by ``Forwarder/receive(_:_:over:at:_:)``.
-    ///   - reply: The owner's reply.
-    ///   - responder: The event loop's responder.
-    /// - Returns: True if the caller should ask the owner to report when the other client's lease
-    ///   ends.
-    mutating func handleReply(
-        _ request: PendingRequest, _ reply: PeerReply,
-        _ responder: inout Responder
-    ) -> Bool {
-        // If this request is not the connection's waiting read, deliver its reply unchanged.
-        guard request.waitsForFill, let read = reads[request.connection],
-            read.slot == request.slot
-        else {
-            responder.complete(request, with: reply.bytes)
-            return false
-        }
-        let text = reply.shaped(for: read)
-        guard reply.fill != .lost else {
-            lose(request.connection, text, isHeld: true, &responder)
-            return true
-        }
-        remove(request.connection)
-        text.withUnsafeBytes { responder.complete(request, with: $0) }
-        return false
-    }
-
-    /// Returns the key that a connection waits for.
-    func key(of connection: ConnectionNumber) -> [UInt8]? { reads[connection]?.key }
-
-    /// Makes a waiting read accept the owner's next reply, even if the key is still not filled.
-    mutating func askOnceMore(_ connection: ConnectionNumber) { reads[connection]?.mayWait = false }
-
-    /// Answers a waiting read at once, because its client has stopped sending.
-    ///
-    /// This does nothing if the read is in flight to the owner, whose reply will answer it.
-    mutating func giveUp(_ connection: ConnectionNumber, _ responder: inout Responder) {
-        guard let read = reads[connection], case .waiting = read.state else { return }
-        stopWaiting(connection, read.hash)
-        answer(connection, with: read.losingReply, &responder)
-    }
-
-    private mutating func stopWaiting(_ connection: ConnectionNumber, _ hash: KeyHash) {
-        guard var others = waiting[hash.value],
-            let place = others.firstIndex(of: connection)
-        else { return }
-        others.remove(at: place)
-        waiting[hash.value] = others.isEmpty ? nil : others
-        waitingCount -= 1
-    }
-
-    // MARK: Other clients' leases
-
-    /// Schedules all waiting reads of a key for a retry, because its lease has ended.
-    mutating func leaseHasEnded(_ hash: KeyHash) {
-        guard let connections = waiting.removeValue(forKey: hash.value) else { return }
-        waitingCount -= connections.count
-        for connection in connections { reads[connection]?.state = .ready }
-        ready += connections
-    }
-
-    /// Schedules an early retry of a key's waiting reads, after the owner reported no fill lease.
+    /// Schedules an early retry of a key's meta gets, after the owner reported no fill lease.
     ///
     /// Without a lease, the owner will never send the notification that the reads are waiting for.
     mutating func leaseIsUnknown(_ hash: KeyHash, at now: Instant) {
-        for connection in waiting[hash.value] ?? [] {
-            guard var read = reads[connection], case .waiting(let askAt) = read.state else {
-                continue
-            }
-            let soon = now + read.pause
+        for id in (waiting[hash.value] ?? []).sorted() {
             // This method runs once per waiting read and visits all of them each time. Skip reads
             // that are already rescheduled, so that their backoff doubles only once.
-            guard soon < askAt else { continue }
-            read.state = .waiting(askAt: soon)
-            _ = read.nextPause()
-            reads[connection] = read
+            guard let known = self[id], known.route == .requested,
+                case .waiting(let until) = known.state, now + known.pause < until,
+                var read = take(id)
+            else { continue }
+            read.state = .waiting(until: now + read.nextPause())
+            insert(read)
         }
     }
 
-    /// Returns the next connection whose read should be retried, answering any that have timed out.
-    mutating func nextReady(
-        at now: Instant, _ responder: inout Responder
-    ) -> ConnectionNumber? {
-        while let connection = ready.popFirst() {
-            guard let read = reads[connection], case .ready = read.state else { continue }
-            if ask(connection, read, at: now, &responder) { return connection }
+    // MARK: Asking again
+
+    /// Makes the reads of a key ready to be asked again, because its lease has ended.
+    mutating func leaseHasEnded(_ hash: KeyHash) {
+        for id in (waiting[hash.value] ?? []).sorted() { makeReady(id) }
+    }
+
+    private mutating func makeReady(_ id: WaitingRead.ID) {
+        guard var read = take(id) else { return }
+        read.state = .ready
+        insert(read)
+    }
+
+    /// Gives up the reads whose time is over, or makes them ready if they may still wait.
+    ///
+    /// - Returns: The time at which the next read's time is over.
+    mutating func step(at now: Instant, _ responder: inout Responder) -> Instant {
+        var (due, next): ([WaitingRead], Instant) = ([], .distantFuture)
+        for read in all {
+            guard case .waiting(let until) = read.state, case let end = min(until, read.deadline)
+            else { continue }
+            if end <= now { due.append(read) } else { next = min(next, end) }
+        }
+        for read in due.sorted(by: { $0.id < $1.id }) {
+            if now < read.deadline, read.outlastsLeases {
+                makeReady(read.id)
+            } else {
+                take(read.id)
+                giveUp(read, &responder)
+            }
+        }
+        return next
+    }
+
+    /// Removes and returns the next read to ask again, and gives up any that have timed out.
+    mutating func takeReady(at now: Instant, _ responder: inout Responder) -> WaitingRead? {
+        while let id = ready.popFirst() {
+            guard case .ready? = self[id]?.state, let read = take(id) else { continue }
+            if now < read.deadline { return read }
+            giveUp(read, &responder)
         }
         return nil
-    }
-
-    /// Returns the connections whose retry time has come, and answers the reads that have timed
-    /// out.
-    mutating func takeDue(
-        at now: Instant, _ responder: inout Responder
-    ) -> [ConnectionNumber] {
-        var due: [ConnectionNumber] = []
-        for (hash, connections) in waiting {
-            let left = connections.filter { connection in
-                guard let read = reads[connection], case .waiting(let askAt) = read.state else {
-                    return false
-                }
-                return askAt > now && read.deadline > now
-            }
-            guard left.count < connections.count else { continue }
-            due += connections.filter { !left.contains($0) }
-            waiting[hash] = left.isEmpty ? nil : left
-        }
-        waitingCount -= due.count
-        return due.sorted().filter { connection in
-            reads[connection].map { ask(connection, $0, at: now, &responder) } ?? false
-        }
-    }
-
-    /// Marks a waiting read as sent to the owner and returns true.
-    ///
-    /// If the read has timed out, this answers it instead and returns false.
-    private mutating func ask(
-        _ connection: ConnectionNumber, _ read: WaitingRead, at now: Instant,
-        _ responder: inout Responder
-    ) -> Bool {
-        guard now < read.deadline else {
-            answer(connection, with: read.losingReply, &responder)
-            return false
-        }
-        reads[connection]?.state = .asked
-        return true
     }
 }

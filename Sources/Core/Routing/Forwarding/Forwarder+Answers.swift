@@ -48,12 +48,10 @@ extension Forwarder {
             if request.failure.isOfChange { over.pointee.outage = nil }
         }
         responder.effects.append(.finished(FinishedRequest(request, .answered, at: heardAt)))
-        guard request.mayFill else {
+        guard request.mayFill || frame.hasFillReport else {
             responder.complete(request, with: payload)
             return nil
         }
-        responder.replies.connections.find(request.connection)?.pointee.setReserved(
-            request.slot, true)
         return request
     }
 

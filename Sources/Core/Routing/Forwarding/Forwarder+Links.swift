@@ -13,10 +13,11 @@ extension Forwarder {
     ///   - clock: A reading of the other node's clock.
     ///   - heardAt: The local time at which that reading arrived.
     ///   - isTunnel: True if another node passes the link's bytes on.
+    ///   - version: The link's version of the peer protocol.
     ///   - responder: The event loop's responder.
     public mutating func opened(
         _ link: Int, clock: Instant, heardAt: Instant, isTunnel: Bool = false,
-        _ responder: inout Responder
+        version: UInt16 = PeerVersions.latest, _ responder: inout Responder
     ) {
         guard let opened = links[link] else { return }
         // Requests sent over the previous connection will never be answered.
@@ -25,6 +26,7 @@ extension Forwarder {
         opened.pointee.detour.open(isTunnel: isTunnel, at: now)
         // The peer may be a new process with a different clock, so reset the clock offset.
         opened.pointee.state.open(ClockOffset(clock, at: heardAt))
+        opened.pointee.state.open?.pointee.takesCallers = version >= PeerVersions.callers
         opened.pointee.health.apply(.opened)
         links.activate(opened)
         wake(.opening, on: link, &responder)

@@ -55,22 +55,6 @@ extension Forwarder {
         pauseIfNeeded(queue, after: request, &responder)
     }
 
-    /// Sends a read that may wait for a fill to the key's owner, using its reserved reply slot.
-    mutating func ask(
-        for read: WaitingRead, of connection: ConnectionNumber, _ responder: inout Responder
-    ) {
-        guard let queue = responder.replies.connections.find(connection) else { return }
-        queue.pointee[echoOf: read.slot] = read.classic == nil ? parser.echo(of: read.text) : nil
-        let request = PendingRequest(
-            read.command, of: connection, slot: read.slot, isUnordered: false, at: now)
-        queue.pointee.setReserved(read.slot, false)
-        guard let link = findLink(toOwnerOf: read.key.span.bytes, &responder.effects) else {
-            recover(request, from: .cannotWait, &responder)
-            return
-        }
-        read.text.withUnsafeBytes { _ = offer(request, $0, to: link, &responder) }
-    }
-
     /// Adds a read to the previous read's frame, or returns false if it needs a frame of its own.
     ///
     /// Both reads must have the same connection and destination.
@@ -183,19 +167,18 @@ extension Forwarder {
         if request.attempts > 0 { sentCounts.again += 1 } else { sentCounts.first += 1 }
         let start = output.count
         let identifier = link.pointee.add(request) | allowance
-        let header = PeerFrame(
+        var header = PeerFrame(
             request.isToBackup ? .backupRead : request.isUnordered ? .unorderedRead : .request,
             payloadCount: text.count,
             identifier: identifier, epoch: epoch,
             deadline: link.pointee.clockDistance.reading(at: latest))
+        if link.pointee.takesCallers { header.caller = request.caller }
         link.pointee.encode(header, into: &output)
         if isLarge { return }
         output.append(unsafe: text)
-        guard request.isUnordered && request.failure == .end && !request.waitsForFill,
-            !request.isBackedUp
-        else {
-            return
-        }
+        guard request.isUnordered && request.failure == .end && !request.isBackedUp,
+            !request.caller.isRepeat
+        else { return }
         link.pointee.beginFrame(from: start, to: output.count, of: request, at: now)
     }
 }

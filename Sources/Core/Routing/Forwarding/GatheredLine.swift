@@ -80,6 +80,8 @@ struct GatheredLine: ~Copyable {
     var isBackedUp = false
     /// True if the line holds one key, whose read must follow a pending write on its connection.
     var isOrdered = false
+    /// The client, whose part in fills is the same for all keys that are gathered.
+    var caller = Caller.nobody
     /// The order in which the client listed the keys.
     private var order = GatheredOrder()
 
@@ -151,6 +153,7 @@ struct GatheredLine: ~Copyable {
             var command = PeerCommand(
                 changes ? .gat : .get, texts[member].hash, changes ? .close : .nothing)
             command.isBackedUp = isBackedUp
+            command.caller = caller
             let isUnordered = !changes && !isOrdered
             forwarder.recordKey(command, queue, isUnordered: isUnordered)
             let keyCount = texts[member].keyCount

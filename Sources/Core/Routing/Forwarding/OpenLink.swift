@@ -55,6 +55,8 @@ struct OpenLink: ~Copyable {
     private(set) var progressAt = Instant(nanoseconds: 0)
     /// True if the link is silent and has a whole ``ReadWindow`` of reads in flight.
     var isLagging = false
+    /// True if the peer's release knows the leases of plain reads.
+    var takesCallers = true
     /// The note about copies that the next request's frame carries.
     var note: NearNote?
     /// The send time of the outstanding clock probe, if any.

@@ -40,6 +40,7 @@ struct PendingRequest: Sendable {
     /// True if the request goes to a holder instead of the owner.
     let isToHolder: Bool
     private let fillRole: FillRole
+    private(set) var caller: Caller
 
     /// True if the request is for one key, which the cluster backs up.
     var isBackedUp: Bool
@@ -99,6 +100,7 @@ struct PendingRequest: Sendable {
                 command.isFill ? .stores : .none
             }
         isBackedUp = command.isBackedUp
+        caller = command.caller
     }
 
     /// The time at which the client's command started.
@@ -111,6 +113,12 @@ struct PendingRequest: Sendable {
         let began = beganAt
         postponedMilliseconds = UInt16(clamping: (now - began).wholeMilliseconds)
         deadline = began + .milliseconds(Int64(postponedMilliseconds)) + Timing.request
+    }
+
+    /// Turns a read that has waited for a fill into a new request.
+    mutating func askAgain(at now: Instant) {
+        (deadline, postponedMilliseconds, line) = (now + Timing.request, 0, Self.noLine)
+        caller.isRepeat = caller.takesPart
     }
 
     /// The number of values that the reply may contain.
@@ -199,6 +207,8 @@ public struct PeerCommand: Sendable {
     var isFill = false
     /// True if the cluster backs up the key.
     var isBackedUp = false
+    /// The client that has sent the command.
+    var caller = Caller.nobody
     /// The flags that any reply to a meta get must echo.
     public var echo: [UInt8]?
 

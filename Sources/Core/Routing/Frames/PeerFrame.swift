@@ -54,6 +54,11 @@ public struct PeerFrame: Equatable, Sendable {
     /// The size of a header in bytes.
     @inlinable
     public static var headerBytes: Int { 32 }
+    /// The bits of the header's sixth byte: a note follows, or a report ends the payload.
+    @inlinable static var noteMark: UInt8 { 1 }
+    @inlinable static var reportMark: UInt8 { 2 }
+    /// The position of the caller in its word.
+    @inlinable static var callerShift: UInt64 { 26 }
     /// The protocol version that handshake frames name, as every release has done.
     public static let greetingVersion: UInt16 = 4
     /// The maximum payload size, enough for a batch of the largest values.
@@ -73,6 +78,10 @@ public struct PeerFrame: Equatable, Sendable {
     public var identifier: UInt64
     /// The epoch of the sender's routing table.
     public var epoch: UInt64
+    /// The client of a request, which takes the bits above the epoch on the wire.
+    public var caller = Caller.nobody
+    /// True if a reply ends with the owner's advice about its misses.
+    public var hasFillReport = false
     /// The time after which a request must not be executed, on the receiver's clock.
     ///
     /// In a reply or a `welcome`, the field instead holds a reading of the sender's clock, taken no
@@ -83,10 +92,11 @@ public struct PeerFrame: Equatable, Sendable {
     public func encode(into writer: inout ByteWriter) {
         writer.reserve(Self.headerBytes)
         let last = noteCount == 0 ? UInt64(version) << 8 : UInt64(noteCount) << 8 | 1
+        assert(!hasFillReport, "a report is marked when it is appended")
         let first = UInt64(payloadCount) | UInt64(kind.rawValue) << 32 | last << 40
         writer.appendReserved(word: first, length: 8)
         writer.appendReserved(word: identifier, length: 8)
-        writer.appendReserved(word: epoch, length: 8)
+        writer.appendReserved(word: epoch | caller.bits &<< Self.callerShift, length: 8)
         writer.appendReserved(word: UInt64(bitPattern: deadline.nanoseconds), length: 8)
     }
 
@@ -109,6 +119,12 @@ public struct PeerFrame: Equatable, Sendable {
         writer.append(note.span.bytes)
     }
 
+    /// Sets ``hasFillReport`` in the header that begins at `start` in a buffer.
+    static func markReport(at start: Int, in writer: inout ByteWriter) {
+        let word = writer.unsafeBytes.loadUnaligned(fromByteOffset: start + 4, as: UInt32.self)
+        writer.overwrite(UInt32(littleEndian: word) | UInt32(reportMark) << 8, at: start + 4)
+    }
+
     /// The size of the payload without its note.
     public var textCount: Int { payloadCount - noteCount }
 
@@ -125,18 +141,24 @@ public struct PeerFrame: Equatable, Sendable {
         guard let kind = Kind(rawValue: UInt8(truncatingIfNeeded: first >> 32)),
             count <= Self.payloadLimit
         else { return nil }
-        if case let mark = UInt8(truncatingIfNeeded: first >> 40), mark != 0 {
-            noteCount = Int(first >> 48)
-            guard mark == 1, noteCount > 0, noteCount <= count,
-                kind.isRequest || kind == .reply
+        let marks = UInt8(truncatingIfNeeded: first >> 40)
+        if marks & Self.noteMark == 0 { version = UInt16(truncatingIfNeeded: first >> 48) }
+        if marks != 0 {
+            hasFillReport = marks & Self.reportMark != 0
+            noteCount = marks & Self.noteMark == 0 ? 0 : Int(first >> 48)
+            guard marks <= Self.noteMark | Self.reportMark, noteCount <= count,
+                noteCount > 0 || marks == Self.reportMark,
+                kind == .reply || kind.isRequest && !hasFillReport
             else { return nil }
-        } else {
-            version = UInt16(truncatingIfNeeded: first >> 48)
         }
         self.kind = kind
         payloadCount = count
         identifier = word(8)
         epoch = word(16)
+        if kind.isRequest {
+            caller = Caller(bits: epoch &>> Self.callerShift)
+            epoch &= 1 &<< Self.callerShift &- 1
+        }
         deadline = Instant(nanoseconds: Int64(bitPattern: word(24)))
     }
 

@@ -1,7 +1,6 @@
 // Parses replies from other nodes. No other code needs to parse reply text, because local shards
 // and threads return structured results.
 public import DataPlane
-public import MemcacheProtocol
 
 /// The reply of another node to a forwarded command.
 public struct PeerReply {
@@ -65,22 +64,5 @@ public struct PeerReply {
         case UInt8(ascii: "Z"): return bytes.starts(with: "VA 0 ".utf8) ? .lost : .none
         default: return .none
         }
-    }
-
-    /// Converts the reply to `mg key f c v` into a reply to `get` or `gets`.
-    ///
-    /// `VA 5 f7 c12` and the value become `VALUE key 7 5`, the value and `END`. A reply without a
-    /// value becomes `END`.
-    public func classic(_ verb: Verb, _ key: [UInt8]) -> [UInt8] {
-        let end = Array("END\r\n".utf8)
-        guard fill == .none, bytes.starts(with: "VA ".utf8),
-            let lineEnd = bytes.firstIndex(of: UInt8(ascii: "\n")), lineEnd > 3
-        else { return bytes.starts(with: "SERVER_ERROR".utf8) ? Array(bytes) : end }
-        let words = bytes[3..<lineEnd - 1].split(separator: UInt8(ascii: " "))
-        guard words.count >= 3 else { return end }
-        var text = Array("VALUE ".utf8) + key + [UInt8(ascii: " ")]
-        text += Array(words[1].dropFirst()) + [UInt8(ascii: " ")] + Array(words[0])
-        if verb == .gets { text += [UInt8(ascii: " ")] + Array(words[2].dropFirst()) }
-        return text + Array("\r\n".utf8) + Array(bytes[(lineEnd + 1)...]) + end
     }
 }

@@ -17,8 +17,10 @@ public enum PeerVersions {
     public static let nearSettings: UInt16 = 24
     /// The version in which a node that has stalled keeps its backups.
     public static let resumedBackups: UInt16 = 25
+    /// The version in which a request names its client, so that plain reads take fill leases.
+    public static let callers: UInt16 = 26
     /// The newest version that this release supports; each new message gets a named number here.
-    public static let latest = resumedBackups
+    public static let latest = callers
 
     /// Negotiates the version to use with the sender of `hello`.
     ///

@@ -35,6 +35,10 @@ public struct ServedRequest: Sendable {
     var isDeferred = false
     /// True if a read has won a fill lease, so that its reply must not be discarded.
     var hasWonFill = false
+    /// The sender's client.
+    var caller = Caller.nobody
+    /// True if the reply must end with advice about its misses.
+    var hasAdvice = false
     /// The offset of the reply frame in the buffer's bytes.
     ///
     /// `composed` is the same position, but also counts earlier values that the buffer only

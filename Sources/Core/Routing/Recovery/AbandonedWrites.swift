@@ -89,6 +89,7 @@ extension ClusterRouter {
     public mutating func hangUp(_ connection: RoutedConnection, afterStall: Bool = false) -> Bool {
         let isLate = afterStall || connection.hasWaitedLong(at: host.now)
         guard let queue = connection.queue else { return isLate }
+        endWaits(afterHangUpOf: queue)
         return forwarder.hangUp(queue, isLate: isLate, &responder)
     }
 }

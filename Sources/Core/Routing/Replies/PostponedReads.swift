@@ -151,6 +151,7 @@ extension PendingRequest {
         var command = PeerCommand(verb, hash, failure)
         command.mayFill = mayFill
         command.isBackedUp = isBackedUp
+        command.caller = caller
         return Self(
             command, of: connection, slot: slot, isPart: isPart, isUnordered: false, part: part,
             at: now)

@@ -23,6 +23,9 @@ struct WaitingKeys {
     /// `isFollowed` is true once another command on that key has been sent.
     private var first: (hash: KeyHash, isFollowed: Bool) = (KeyHash(value: 0), false)
 
+    /// The connection's last request, whose reads alone may wait for a fill.
+    var request = ClientRequest()
+
     /// The bits of the keys that have pending writes, and the reply slot of the latest write.
     private var written: (bits: UInt64, slot: Int) = (0, -1)
     /// The bits of `written` that more than one write has set.

@@ -43,7 +43,7 @@ public enum WaitReason: UInt8, CaseIterable, Sendable {
     case owner
     /// The write must be past its deadline, and its key be deleted at its next owner.
     case lateAnswer
-    /// Another client must fill the key; the connection is paused, too.
+    /// Another client must fill the key; a meta get that asks to wait pauses its connection, too.
     case fill
     /// The copies of the key must be invalidated.
     case copies
@@ -90,7 +90,8 @@ public enum WaitReason: UInt8, CaseIterable, Sendable {
         switch self {
         case .opening, .restart: (4_096, 16 << 20)
         case .owner: (1_024, 4 << 20)
-        case .fill, .copies: (16_384, .max)
+        case .fill: (16_384, 16 << 20)
+        case .copies: (16_384, .max)
         // These bytes are the values of one reply.
         case .flash: (65_536, 64 << 20)
         default: (.max, .max)

@@ -122,6 +122,7 @@ extension LoopClients {
         _ connection: ConnectionPointer, _ events: UInt32, _ router: inout ClusterRouter
     ) {
         guard events & (EPOLLRDHUP.rawValue | EPOLLHUP.rawValue | EPOLLERR.rawValue) != 0 else {
+            router.noteUnreadInput(of: &connection.pointee.routing)
             return setInterest(connection, EPOLLRDHUP.rawValue)
         }
         connection.state.noteHangUp()

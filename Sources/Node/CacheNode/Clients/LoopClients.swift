@@ -191,6 +191,10 @@ struct LoopClients: ~Copyable {
             to: Connection(
                 at: connection, descriptor: descriptor, number: identifier, listener: listener,
                 peer: peer, node: node?.node, takesPartialReplies: takesPartialReplies, state))
+        if !isPeer {
+            connection.pointee.routing.caller = Caller(
+                of: descriptor, at: peer, number: identifier, on: shared.cluster?.member.id)
+        }
         if let stream = node?.tls, let workspace = encryption.workspace {
             stream.move(to: workspace)
             connection.pointee.tls = stream

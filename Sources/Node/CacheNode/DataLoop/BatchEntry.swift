@@ -137,6 +137,8 @@ struct PeerRequestStart {
     let identifier: UInt64
     /// The time after which the request must not be executed.
     let deadline: Instant
+    /// The sender's client.
+    let caller: Caller
     /// True if the request may be answered before earlier ones on its link.
     let isUnordered: Bool
 }

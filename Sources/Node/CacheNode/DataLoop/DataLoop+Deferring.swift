@@ -20,6 +20,9 @@ extension DataLoop {
                 execution, keyedCommand(of: entry), of: &connection.pointee.routing,
                 behind: &clients.reply)
         else { return clients.closeCutConnections(&router) }
+        if case .awaitsFill = execution {
+            connection.pointee.routing.noteOutstanding(part(of: entry))
+        }
         if entry.pointee.isPart || execution == .skipped {
             guard entry.pointee.endsRetrieval else { return }
             endRetrieval()
@@ -55,33 +58,40 @@ extension DataLoop {
 
     // MARK: Waiting for fills
 
-    /// Makes a classic or binary get that missed wait for another client to store the key.
-    ///
-    /// This applies only to keys that match a ``FillRule``. A client that has already sent more
-    /// input does not wait, because that input might store the key.
-    ///
-    /// - Returns: False if the miss should be reported now.
+    /// Returns the part that an entry has in its client's request.
     @inline(never)
-    mutating func waitAfterMiss(_ entry: UnsafeMutablePointer<BatchEntry>) -> Bool {
-        let connection = windows[Int(entry.pointee.window)].connection
-        guard !connection.pointee.isPeer, isLast(entry),
-            let rule = settings.fillRules.rule(for: entry.pointee.key)
-        else { return false }
-        return router.awaitFill(
-            keyedCommand(of: entry), milliseconds: rule.waitMilliseconds,
-            of: router.queue(of: connection), behind: &clients.reply)
+    func part(of entry: UnsafeMutablePointer<BatchEntry>) -> RequestPart {
+        let isRead = entry.pointee.verb == .get || entry.pointee.verb == .gets
+        switch entry.pointee.step {
+        case .key(let key) where isRead: return key.isLast ? .last : .inner
+        case .clusterKey(let isLast): return isLast ? .last : .inner
+        case .metaKey(let step), .command(let step): return part(ofText: step.command)
+        case .binary(let step): return part(ofBinary: step.command)
+        case .elsewhere(let step): return part(of: step, isRead: isRead)
+        case .end: return .last
+        case .node where entry.pointee.verb == .metaNoop: return .last
+        case .binaryAnswer(let slot) where batch.heads[Int(slot)].opcode == .noop: return .last
+        default: return .other
+        }
     }
 
-    /// Returns true if the connection has sent nothing after this entry.
-    func isLast(_ entry: UnsafeMutablePointer<BatchEntry>) -> Bool {
-        let window = entry.pointee.window
-        guard windows[Int(window)].parsed == windows[Int(window)].count else { return false }
-        var next = entry + 1
-        while next < batch.entries + batch.count {
-            if next.pointee.window == window { return false }
-            next += 1
+    /// Returns the part of a routed command or key; `isRead` is true for `get` and `gets`.
+    @inline(__always)
+    func part(of step: RoutedCommand, isRead: Bool) -> RequestPart {
+        switch step.form {
+        case .innerKey: isRead ? .inner : .other
+        case .lastKey, .onlyKey: isRead ? .last : .other
+        case .text: part(ofText: step.command)
+        case .binary: part(ofBinary: step.command)
         }
-        return true
+    }
+
+    private func part(ofText slot: UInt8) -> RequestPart {
+        RequestPart(batch.commands[Int(slot)], isQuiet: batch.commands[Int(slot)].noreply)
+    }
+
+    private func part(ofBinary slot: UInt8) -> RequestPart {
+        RequestPart(batch.commands[Int(slot)], isQuiet: batch.heads[Int(slot)].isQuiet)
     }
 }
 

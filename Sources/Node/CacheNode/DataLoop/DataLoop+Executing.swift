@@ -49,6 +49,10 @@ extension DataLoop {
         clients.closeCutConnections(&router)
         guard !connection.state.isClosed else { return }
         clients.assignReplyBuffer(for: connection, &router)
+        if connection.pointee.routing.mayWaitForFill {
+            let part = connection.pointee.routing.isInRequest ? part(of: entry) : .other
+            router.noteCommand(part, of: &connection.pointee.routing)
+        }
         if !router.mayBeHot(entry.pointee.hash) || !readHot(entry, connection) {
             executeStep(entry, connection)
         }
@@ -119,14 +123,7 @@ extension DataLoop {
             return execution
         }
         if isSample { takeSample(entry, local.key.bytes, execution.result, replyStart: before) }
-        guard case .done(let result) = execution else {
-            return finish(entry, execution, connection)
-        }
-        if settings.hasFillRules && result.outcome == .miss && local.isOnly
-            && (verb == .get || verb == .gets) && waitAfterMiss(entry)
-        {
-            return noteExecuted(verb)
-        }
+        guard case .done = execution else { return finish(entry, execution, connection) }
         if local.isLast {
             endRetrieval()
             noteExecuted(verb)
@@ -163,7 +160,7 @@ extension DataLoop {
         _ connection: ConnectionPointer
     ) {
         let line = received(entry, local.command, local.lineStart)
-        _ = execute(entry, local, as: .text(line), connection)
+        execute(entry, local, as: .text(line), connection)
     }
 
     /// Executes a text or binary command on a key that this node owns.
@@ -171,7 +168,7 @@ extension DataLoop {
     mutating func execute(
         _ entry: UnsafeMutablePointer<BatchEntry>, _ local: LocalCommand,
         as form: KeyedCommand.Form, _ connection: ConnectionPointer
-    ) -> Execution {
+    ) {
         let command = KeyedCommand(form, key: local.key.bytes, hash: entry.pointee.hash)
         let isSample = sampling.detector.countDown()
         let before = isSample ? clients.reply.count : 0
@@ -196,7 +193,6 @@ extension DataLoop {
         } else {
             finish(entry, execution, connection)
         }
-        return execution
     }
 
     /// Collects a command's events for `watch` clients; the shard's lock must be held.
@@ -375,16 +371,8 @@ extension DataLoop {
         _ entry: UnsafeMutablePointer<BatchEntry>, _ local: LocalCommand,
         _ connection: ConnectionPointer
     ) {
-        let (head, start) = (batch.heads + Int(local.command), clients.reply.bytes.count)
-        let form = KeyedCommand.Form.binary(received(entry, local.command, local.lineStart), head)
-        let execution = execute(entry, local, as: form, connection)
-        guard settings.hasFillRules, case .done(let result) = execution, result.outcome == .miss,
-            entry.pointee.verb == .gets,
-            settings.fillRules.apply(to: head.pointee, local.key.bytes)
-        else { return }
-        // Report the miss only if no other client is filling the key.
-        let miss = Array(clients.reply.bytes.unsafeBytes[start...])
-        clients.reply.bytes.truncate(to: start)
-        if !waitAfterMiss(entry) { clients.reply.bytes.append(miss.span.bytes) }
+        let form = KeyedCommand.Form.binary(
+            received(entry, local.command, local.lineStart), batch.heads + Int(local.command))
+        execute(entry, local, as: form, connection)
     }
 }

@@ -91,11 +91,10 @@ extension DataLoop {
         let command = KeyedCommand(form(of: step, entry), key: key, hash: entry.pointee.hash)
         let isNearRead = sharesMemory && command.isAnsweredByCopy && !hasBacklog(connection)
         let region = isNearRead ? clients.provideRegion(for: connection) : nil
-        let fillMilliseconds = settings.hasFillRules ? fillMilliseconds(of: step, entry) : nil
         let outcome = router.dispatch(
             command, step.route, of: &connection.pointee.routing, in: shards,
             line: step.form == .onlyKey && verb == .get ? step.key.line : nil, region: region,
-            fillMilliseconds: fillMilliseconds, reply: &clients.reply)
+            reply: &clients.reply)
         var isAnswered = false
         switch outcome {
         case .cut:
@@ -107,6 +106,8 @@ extension DataLoop {
                 counters.add(.ownerlessKeys, 1)
             }
         case .forwarded, .awaitsFill:
+            connection.pointee.routing.noteOutstanding(
+                part(of: step, isRead: verb == .get || verb == .gets))
             countClientKey(of: entry)
             counters.add(.forwardedKeys, 1)
         case .answered(let result, let isFromRegion):
@@ -156,20 +157,6 @@ extension DataLoop {
         case .binary:
             .binary(received(entry, step.command, step.argument), batch.heads + Int(step.command))
         }
-    }
-
-    /// Returns the time for which a read waits for a fill, or nil if no rule covers its key.
-    @inline(never)
-    private func fillMilliseconds(of step: RoutedCommand, _ entry: UnsafeMutablePointer<BatchEntry>)
-        -> UInt32?
-    {
-        let (rules, verb) = (settings.fillRules, entry.pointee.verb)
-        guard let rule = rules.rule(for: step.key.bytes) else { return nil }
-        let mayWait =
-            step.form == .binary
-            ? rules.apply(to: batch.heads[Int(step.command)], step.key.bytes)
-            : step.form == .onlyKey && (verb == .get || verb == .gets)
-        return mayWait && isLast(entry) ? rule.waitMilliseconds : 0
     }
 
     /// Forwards the retrieval keys that were gathered for other nodes.

@@ -25,7 +25,7 @@ extension DataLoop {
             case .makeRoom: clients.makeRoom(&router)
             case .beginServing: acceptor.beginServing()
             case .reloadSettings:
-                settings = LoopSettings(shared)
+                settings = LoopSettings(shared, &router)
                 parser.limits.valueBytes = shared.itemSizeLimit
             case .stop: beginStop()
             case .restart(let order): restart.obey(order, &acceptor, &clients, &router)

@@ -141,7 +141,7 @@ extension DataLoop {
         }
         let isOfReads = windows[window].isAtRead
         let request = PeerRequestStart(
-            identifier: frame.identifier, deadline: frame.deadline,
+            identifier: frame.identifier, deadline: frame.deadline, caller: frame.caller,
             isUnordered: frame.kind.isUnordered)
         appendStep(.requestStart(request), window, .get)
         while windows[window].parsed < windows[window].count {
@@ -179,9 +179,8 @@ extension DataLoop {
         switch entry.pointee.step {
         case .requestStart(let request):
             router.beginRequest(
-                request.identifier, of: connection.pointee.node, deadline: request.deadline,
-                isUnordered: request.isUnordered,
-                into: &clients.reply)
+                request.identifier, of: connection.pointee.node, caller: request.caller,
+                deadline: request.deadline, isUnordered: request.isUnordered, into: &clients.reply)
             if router.served?.isOverdue == true {
                 batch.skipRequest(from: entry - batch.entries + 1)
             }

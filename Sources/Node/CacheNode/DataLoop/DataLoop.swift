@@ -125,7 +125,7 @@ struct DataLoop: ~Copyable {
         windows = .allocate(capacity: Self.eventLimit)
         isClustered = shared.cluster != nil
         sharesMemory = shared.regions != nil
-        settings = LoopSettings(shared)
+        settings = LoopSettings(shared, &router)
     }
 
     deinit {

@@ -1,6 +1,8 @@
 // The client settings that the request path reads.
 internal import NodeControl
 internal import NodeTransport
+internal import Primitives
+internal import Routing
 
 /// One event loop's copy of the ``ClientSettings`` in force, so that a request takes no lock.
 struct LoopSettings {
@@ -10,16 +12,14 @@ struct LoopSettings {
     ///
     /// That includes a near node that has heard from no owner, and cannot tell what is meant.
     let interceptsWildcards: Bool
-    let fillRules: [FillRule]
-    /// True if a plain `get` that misses may wait for another client to store the key.
-    let hasFillRules: Bool
 
-    init(_ shared: NodeShared) {
+    /// Reads the settings, and gives the router those that it applies.
+    init(_ shared: NodeShared, _ router: inout ClusterRouter) {
         let isKnown = shared.cluster?.guest == nil || shared.live.clients.knowsOwners
         let settings = shared.live.clients.current
         deletesPrefixes = settings.deletesPrefixes
         interceptsWildcards = settings.deletesPrefixes || !isKnown
-        fillRules = settings.fillRules
-        hasFillRules = !settings.fillRules.isEmpty
+        router.setFillRules(
+            settings.fillRules.map { ($0.prefix, .milliseconds(Int64($0.waitMilliseconds))) })
     }
 }

@@ -1,5 +1,4 @@
-// Parses the rules of `--fill-wait`, and finds the one for a read.
-internal import MemcacheProtocol
+// Parses the rules of `--fill-wait`.
 public import NodeTransport
 internal import NodeViews
 
@@ -19,18 +18,5 @@ extension [FillRule] {
         guard count <= FillRule.limit else {
             throw .givenTooOften(option: "--fill-wait", count: count, limit: FillRule.limit)
         }
-    }
-
-    /// Returns the rule with the longest prefix that matches the key, if any.
-    func rule(for key: UnsafeRawBufferPointer) -> FillRule? {
-        filter { key.starts(with: $0.prefix) }.max { $0.prefix.count < $1.prefix.count }
-    }
-
-    /// Returns true if a binary read that misses may wait for another client to store the key.
-    ///
-    /// Quiet reads never wait.
-    func apply(to head: BinaryHead, _ key: UnsafeRawBufferPointer) -> Bool {
-        !head.isQuiet && (head.opcode == .get || head.opcode == .getWithKey)
-            && rule(for: key) != nil && Command.isText(key.bytes)
     }
 }

@@ -78,6 +78,11 @@ final class LoopHost: RouterHost {
         clustered.copies.leases.use(of: owner, body)
     }
 
+    func account(of client: UInt) -> UInt64 {
+        let name = ConnectionPointer(bitPattern: client)?.state.access.account?.name
+        return name.map { KeyHash(of: $0.span.bytes).value } ?? 0
+    }
+
     func forbidsCopies(of key: UnsafeRawBufferPointer) -> Bool {
         shared.hotKeys.forbidsCopies(of: key)
     }
@@ -131,6 +136,9 @@ final class LoopHost: RouterHost {
         case .backup(let report): clustered.cluster.post(.backup(report))
         case .itemsRestamped(let epoch): clustered.cluster.post(.itemsRestamped(epoch: epoch))
         case .sentHandOffBytes(let count): shared.counters[loop].add(.handOffBytes, count)
+        case .fillWaits(let begun, let givenUp):
+            shared.counters[loop].add(.fillWaits, begun)
+            shared.counters[loop].add(.fillWaitsUnfilled, givenUp)
         case .copyEnded(let hash):
             if let regions = shared.regions { RegionMirror.endCopies(of: hash, in: regions.all) }
         case .admitted:

@@ -30,6 +30,7 @@ extension PeerTraffic {
                 success: isSilent ? [] : Array("OK\r\n".utf8), &clients, &router)
         }
         clients.counters.add(.flushCommands, 1)
+        router.noteFlush(by: connection.pointee.routing)
         if delay > 0 {
             shared.flushes.schedule(after: delay, from: clients.now)
             // The command may have been read long ago, and a resting node would oversleep.
@@ -65,6 +66,7 @@ extension PeerTraffic {
             return clients.refuseFlush(objection, isSilent)
         }
         clients.counters.add(.flushCommands, 1)
+        router.noteFlush(by: connection.pointee.routing)
         if let cluster = shared.cluster {
             return clients.flush(
                 prefix, in: cluster, connection, isSilent: isSilent, success: success, &router)

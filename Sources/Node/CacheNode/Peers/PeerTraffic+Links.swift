@@ -85,7 +85,8 @@ extension PeerTraffic {
             shared.inherit(owner.settings, from: owner.node)
         }
         router.linkOpened(
-            link.slot, clock: welcome.deadline, heardAt: heardAt, isTunnel: entrance != nil)
+            link.slot, clock: welcome.deadline, heardAt: heardAt, isTunnel: entrance != nil,
+            version: version)
         carryOut(&clients, &router)
     }
 

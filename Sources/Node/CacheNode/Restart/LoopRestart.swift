@@ -144,9 +144,7 @@ struct LoopRestart {
         _ connection: ConnectionPointer, _ clients: inout LoopClients,
         _ router: inout ClusterRouter
     ) {
-        if let queue = connection.pointee.routed, router.isPaused(queue, for: .fill) {
-            router.endWait(of: queue)
-        }
+        if let queue = connection.pointee.routed { router.endWait(of: queue) }
         guard let stream = connection.state.stream?.pointee else { return }
         if stream is DumpStream { return close(connection, &clients, &router) }
         guard stream.repeatableCommand != nil, withdrawn.insert(connection.pointee.number).inserted

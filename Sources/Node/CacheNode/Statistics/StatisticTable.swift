@@ -309,8 +309,24 @@ extension Statistic {
 
         // Fill leases
         Statistic(
-            .shard(\.fills.granted), .counter,
+            .shard(\.fills.granted), .counter, stats: "kiln_fill_leases",
             .metric("kiln_fill_leases_total", "Fill leases granted for missing keys.")),
+        Statistic(
+            .loop(.fillWaits), .counter, stats: "kiln_fill_waits",
+            .metric("kiln_fill_waits_total", "Reads that waited for another client's fill.")),
+        Statistic(
+            .loop(.fillWaitsUnfilled), .counter, stats: "kiln_fill_waits_unfilled",
+            .metric("kiln_fill_waits_unfilled_total", "Waits that ended before their fill did.")),
+        Statistic(
+            .shard(\.fills.refreshes), .counter, stats: "kiln_fill_refreshes",
+            .metric(
+                "kiln_fill_refreshes_total",
+                "Reads that got a miss before their item expired, to start a slow fill early.")),
+        Statistic(
+            .shard(\.fills.overtaken), .counter, stats: "kiln_fills_overtaken",
+            .metric(
+                "kiln_fills_overtaken_total",
+                "Fills that were not kept, because a delete or flush came after their miss.")),
         Statistic(
             .shard(\.fills.timedOut), .counter, fillLeasesLost.series(["reason": "timeout"])),
         Statistic(

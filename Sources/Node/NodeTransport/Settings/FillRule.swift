@@ -1,16 +1,16 @@
-// Stampede protection that needs no support from the client.
+// An exception to the fill leases that plain reads take by themselves.
 package import Primitives
 internal import Routing
 
-/// A rule for a plain `get` that misses a key with a given prefix (`--fill-wait PREFIX=MS`).
+/// A rule for plain reads that miss a key with a given prefix (`--fill-wait PREFIX=MS`).
 ///
-/// The first client gets the miss and is expected to `set` the value. Other clients wait for that
-/// value for up to ``waitMilliseconds``.
+/// They wait for another client's value for up to ``waitMilliseconds``, even before a fill has been
+/// seen. With 0, the keys take no part in fill leases.
 public struct FillRule: Equatable, Sendable {
-    /// The maximum number of rules per node, since every miss checks all of them.
+    /// The maximum number of rules per node, since every command checks all of them.
     public static let limit = 64
     /// The allowed wait times, in milliseconds.
-    public static let waitRange: ClosedRange<UInt32> = 1...ClusterRouter.longestWaitMilliseconds
+    public static let waitRange: ClosedRange<UInt32> = 0...ClusterRouter.longestWaitMilliseconds
 
     /// The key prefix; empty to match all keys.
     public var prefix: [UInt8]

@@ -1,6 +1,7 @@
 // A compact, 20-byte representation of a socket address.
 internal import CLinux
 internal import Glibc
+internal import Primitives
 
 /// The address of one end of a connection.
 package struct PeerAddress: Sendable {
@@ -73,6 +74,16 @@ package struct PeerAddress: Sendable {
         // For `::ffff:1.2.3.4` and `::1`, the last 64 bits identify the client.
         case .ipv6: Host(first: words.0, second: words.0 == 0 ? words.1 : 0)
         case .unix, .unknown: nil
+        }
+    }
+
+    /// A hash of the IP address that is the same on every node.
+    package var hostHash: UInt64 {
+        // An IPv4 client of an IPv6 listener has the address `::ffff:1.2.3.4`.
+        let isMapped =
+            family == .ipv6 && words.0 == 0 && UInt32(truncatingIfNeeded: words.1) == 0xFFFF_0000
+        return withUnsafeBytes(of: isMapped ? (words.1 >> 32, 0) : words) {
+            KeyHash(of: $0.bytes).value
         }
     }
 

@@ -16,18 +16,23 @@ package struct SocketUser: Equatable, Sendable {
         guard peer.isOfThisMachine else { return nil }
         let found =
             peer.isUnix
-            ? Self.credentials(of: descriptor)
+            ? Self.credentials(of: descriptor)?.user
             : Self.owner(ofSocketAt: peer, to: PeerAddress(nearEndOf: descriptor))
         guard let found else { return nil }
         id = found
     }
 
-    private static func credentials(of descriptor: Int32) -> UInt32? {
+    /// Returns the ID of the process that has connected to a Unix socket.
+    package static func process(farEndOf descriptor: Int32) -> UInt32? {
+        credentials(of: descriptor)?.process
+    }
+
+    private static func credentials(of descriptor: Int32) -> (process: UInt32, user: UInt32)? {
         // `struct ucred` has the process, the user and the group.
         var credentials: [UInt32] = [0, 0, 0]
         var length = socklen_t(12)
         let failure = getsockopt(descriptor, SOL_SOCKET, SO_PEERCRED, &credentials, &length)
-        return failure == 0 ? credentials[1] : nil
+        return failure == 0 ? (credentials[0], credentials[1]) : nil
     }
 
     /// `NETLINK_SOCK_DIAG` and `SOCK_DIAG_BY_FAMILY`.

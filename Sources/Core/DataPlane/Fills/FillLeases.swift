@@ -1,6 +1,8 @@
 // Fill leases: when many clients miss the same key, one of them (the winner) gets a time-limited
 // right to fetch the value from the origin. memcached only marks the item as won. This file adds
-// expiry, so that a winner that crashes or hangs cannot block others from filling the key.
+// expiry, so that a winner that crashes or hangs cannot block others from filling the key. Plain
+// reads take their leases in `MissLeases`, and both kinds report their events here.
+public import Coherence
 import Handover
 public import Primitives
 import Storage
@@ -76,6 +78,12 @@ public struct FillLeases: Sendable {
     /// The maximum number of concurrent fills in newly acquired arcs, or nil for no limit.
     public var shieldLimit: Int?
 
+    /// The leases that plain reads take.
+    public var misses = MissLeases()
+    private var refreshes = EarlyRefreshes()
+    /// The time from which reads must call ``ShardInstance/takeRefresh(_:_:by:at:)``.
+    public private(set) var refreshDue = Instant.distantFuture
+
     private var leases: [UInt64: Lease] = [:]
     /// The origin fetches in flight for keys of newly acquired arcs, each with its timeout.
     private var shielded: [(hash: UInt64, until: Instant)] = []
@@ -86,6 +94,7 @@ public struct FillLeases: Sendable {
     /// Arcs acquired in this epoch or earlier no longer count as newly acquired.
     private var settledEpoch: UInt64 = 0
     private var granted: KeyHash?
+    private var advice: FillAdvice?
     private var endings: [Ending] = []
 
     /// The number of leases tracked.
@@ -93,12 +102,20 @@ public struct FillLeases: Sendable {
 
     /// True if any lease exists, so that writes can skip the lease lookup when there are none.
     public private(set) var isActive = false
-    /// True if ``takeGrant()`` or ``takeEndings()`` has something to return.
+    /// True if a grant, an advice, a pattern or an ending has not been taken yet.
     public private(set) var hasPendingEvents = false
 
-    /// Counts of granted, timed-out and released leases, and of fills deferred to protect the
-    /// origin.
-    public private(set) var statistics = Statistics()
+    private var counts = Statistics()
+
+    /// The counters of both kinds of lease.
+    public var statistics: Statistics {
+        var sum = misses.statistics
+        sum.granted &+= counts.granted
+        sum.timedOut &+= counts.timedOut
+        sum.released &+= counts.released
+        sum.shielded = counts.shielded
+        return sum
+    }
 
     /// Counters of fill leases.
     public struct Statistics: Equatable, Sendable {
@@ -110,10 +127,13 @@ public struct FillLeases: Sendable {
         public var released: UInt64 = 0
         /// Misses that got no lease because too many fills were in flight.
         public var shielded: UInt64 = 0
+        /// Fills that were not kept, because a delete or flush had overtaken them.
+        public var overtaken: UInt64 = 0
+        /// Reads that got a miss before their item expired.
+        public var refreshes: UInt64 = 0
 
         /// Creates zeroed counters.
         public init() {}
-
     }
 
     /// Creates an empty lease table.
@@ -148,7 +168,7 @@ public struct FillLeases: Sendable {
             loops = before.loops
             if before.end <= now, before.holder != Self.gone {
                 timeouts += 1
-                statistics.timedOut &+= 1
+                counts.timedOut &+= 1
             }
         } else if leases.count >= Self.limit {
             makeRoom(at: now)
@@ -165,7 +185,7 @@ public struct FillLeases: Sendable {
         lease.loops = loops
         lease.timeouts = timeouts
         leases[hash.value] = lease
-        statistics.granted &+= 1
+        counts.granted &+= 1
         if beginning == hash {
             let end = now + Self.longestFetch
             shielded.append((hash.value, until: end))
@@ -195,8 +215,10 @@ public struct FillLeases: Sendable {
 
     /// Returns the most recently granted lease, or nil if an earlier call already returned it.
     public mutating func takeGrant() -> Grant? {
-        defer { granted = nil }
-        hasPendingEvents = !endings.isEmpty
+        defer {
+            granted = nil
+            collectEvents()
+        }
         return granted.flatMap { hash in
             leases[hash.value].map { Grant(hash: hash, token: $0.token) }
         }
@@ -231,7 +253,7 @@ public struct FillLeases: Sendable {
         guard var lease = leases[hash.value], lease.holder == holder, lease.end > now else {
             return
         }
-        statistics.released &+= 1
+        counts.released &+= 1
         if let fetch = shielded.lastIndex(where: { $0.hash == hash.value }) {
             shielded.remove(at: fetch)
         }
@@ -249,6 +271,7 @@ public struct FillLeases: Sendable {
         for (value, lease) in held.sorted(by: { $0.key < $1.key }) {
             release(KeyHash(value: value), by: lease.holder, at: now)
         }
+        for (hash, caller) in misses.leases(over: connection) { release(hash, by: caller) }
     }
 
     private mutating func notifyWaiters(_ hash: KeyHash, _ loops: UInt64) {
@@ -259,9 +282,8 @@ public struct FillLeases: Sendable {
 
     /// Removes and returns the pending notifications for waiting event loops.
     public mutating func takeEndings() -> [Ending] {
-        defer { endings = [] }
-        hasPendingEvents = granted != nil
-        return endings
+        defer { collectEvents() }
+        return exchange(&endings, with: [])
     }
 
     // MARK: Waiting for a lease to end
@@ -369,10 +391,69 @@ public struct FillLeases: Sendable {
         guard notBefore.epoch > settledEpoch else { return true }
         if shielded.count >= shieldLimit { shielded.removeAll { $0.until <= now } }
         guard shielded.count < shieldLimit else {
-            statistics.shielded &+= 1
+            counts.shielded &+= 1
             return false
         }
         beginning = hash
         return true
+    }
+}
+
+// MARK: Plain reads
+
+extension FillLeases {
+    /// Records a plain read's miss, and keeps the advice for its reader.
+    @inline(__always)
+    mutating func noteMiss(_ key: RawSpan, _ hash: KeyHash, by caller: Caller, at now: Moment) {
+        if caller.isRuled, isActive, let lease = leases[hash.value], lease.end > now.instant {
+            advice = FillAdvice(
+                hash, isHolder: false, expected: .zero, overdue: lease.end - now.instant)
+            hasPendingEvents = true
+        } else if let advice = misses.noteMiss(key, hash, by: caller, at: now) {
+            self.advice = advice
+            collectEvents()
+        } else if misses.ending != nil {
+            collectEvents()
+        }
+    }
+
+    /// Ends the lease that a plain read has taken, because its client has disconnected.
+    public mutating func release(_ hash: KeyHash, by caller: Caller) {
+        misses.release(hash, by: caller)
+        collectEvents()
+    }
+
+    /// Removes and returns the advice for the read that has just missed.
+    public mutating func takeAdvice() -> FillAdvice? {
+        defer { collectEvents() }
+        return advice.take()
+    }
+
+    /// Removes and returns the pattern that other owners should learn.
+    public mutating func takeNews() -> CoherenceMessage.FilledPattern? {
+        defer { collectEvents() }
+        return misses.news.take()
+    }
+
+    /// Updates ``hasPendingEvents``.
+    mutating func collectEvents() {
+        if let ending = misses.ending.take() { endings.append(ending) }
+        hasPendingEvents = granted != nil || advice != nil || misses.news != nil || !endings.isEmpty
+    }
+
+    mutating func scheduleRefresh(
+        _ hash: KeyHash, _ item: ItemAttributes, fillTime: Interval, at now: Instant
+    ) {
+        refreshes.schedule(hash, item, fillTime: fillTime, at: now)
+        refreshDue = refreshes.due
+    }
+
+    func refreshTime(of hash: KeyHash, _ item: ItemAttributes) -> Instant? {
+        refreshes.time(of: hash, item)
+    }
+
+    mutating func takeRefresh(_ hash: KeyHash, at now: Instant) -> (Version, Expiry)? {
+        defer { refreshDue = refreshes.due }
+        return refreshes.takeDue(hash, at: now)
     }
 }
