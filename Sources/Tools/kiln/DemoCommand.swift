@@ -6,7 +6,7 @@ struct DemoCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "demo",
         abstract:
-            "Start three local nodes, copy a hot key, kill a node, and read from a near node.",
+            "Show a hot key, a stampede, a crash and a near node on three local nodes.",
         discussion: """
             The demo uses free ports on 127.0.0.1 and a directory under /tmp, and cleans up at the \
             end. On a terminal it first waits for Enter, so that you can explore the cluster.

@@ -108,9 +108,11 @@ def test_leases_keep_a_stampede_away(any_server: Server) -> None:
     plain, leases = done.report["modes"]
     assert (plain["mode"], leases["mode"]) == ("plain", "leases")
     assert plain["concurrent_fills"] > 10 and plain["peak_origin_load"] > 5
+    # Kiln has learned from the first miss that the key is filled.
+    assert plain["fills_per_expiry"] < 8 if any_server.kind == "kiln" else plain["fills_per_expiry"] > 10
     assert leases["peak_origin_load"] == 1 and leases["concurrent_fills"] == 0
     assert 1 <= leases["fills"] <= 6, "about one for each time the key expires"
-    assert leases["fills"] < plain["fills"] / 5
+    assert leases["fills_per_expiry"] == 1
 
 
 # MARK: hotspot

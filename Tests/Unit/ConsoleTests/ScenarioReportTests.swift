@@ -64,7 +64,7 @@ import Testing
     @Test func modesOfAStampedeStandBesideEachOther() {
         var plain = StampedeScenario.Result(mode: .plain)
         plain.reads = 1_000
-        plain.fills = 400
+        (plain.fills, plain.firstFills, plain.expiries) = (400, 50, 7)
         plain.concurrentFills = 390
         plain.duplicateFills = 392
         plain.peakOriginLoad = 50
@@ -77,12 +77,13 @@ import Testing
         let report = [plain, leases]
         #expect(
             report.table(styled: false) == """
-                MODE    READS  ORIGIN ASKED  CONCURRENTLY  NEEDLESSLY  REFUSED  PEAK  STALE \
-                READS     P50     P99     MAX
-                plain    1000           400           390         392        0    50            \
-                0  300 ms  300 ms  300 ms
-                leases   1000            10             0           0        0     0            \
-                3    0 ns    0 ns    0 ns
+                MODE    READS  ORIGIN ASKED  PER EXPIRY  CONCURRENTLY  NEEDLESSLY  REFUSED  PEAK  \
+                STALE READS     P50     P99     MAX
+                plain    1000           400        50.0           390         392        0    50  \
+                          0  300 ms  300 ms  300 ms
+                leases   1000            10           -             0           0        0     0  \
+                          3    0 ns    0 ns    0 ns
+                PER EXPIRY: origin requests for each expiry, without those for a first miss
                 CONCURRENTLY: origin requests for a key that was already being fetched
                 NEEDLESSLY: concurrent requests, plus those for a value that was still valid
                 PEAK: the highest number of simultaneous origin requests

@@ -12,18 +12,20 @@ extension Array: Report, BenchResult where Element == StampedeScenario.Result {
     /// Returns a table with one row per refill strategy, followed by a legend.
     public func table(styled: Bool) -> String {
         var table = Table([
-            "MODE", ">READS", ">ORIGIN ASKED", ">CONCURRENTLY", ">NEEDLESSLY", ">REFUSED", ">PEAK",
-            ">STALE READS", ">P50", ">P99", ">MAX",
+            "MODE", ">READS", ">ORIGIN ASKED", ">PER EXPIRY", ">CONCURRENTLY", ">NEEDLESSLY",
+            ">REFUSED", ">PEAK", ">STALE READS", ">P50", ">P99", ">MAX",
         ])
         for result in self {
             table.append(
                 [
                     result.mode.rawValue, "\(result.reads)", "\(result.fills)",
+                    result.fillsPerExpiry.map { decimal($0, places: 1) } ?? "-",
                     "\(result.concurrentFills)", "\(result.duplicateFills)",
                     "\(result.refusedFills)", "\(result.peakOriginLoad)", "\(result.staleReads)",
                 ] + durations(result.latency, at: [50, 99]))
         }
         var text = table.text(styled: styled)
+        text += "PER EXPIRY: origin requests for each expiry, without those for a first miss\n"
         text += "CONCURRENTLY: origin requests for a key that was already being fetched\n"
         text += "NEEDLESSLY: concurrent requests, plus those for a value that was still valid\n"
         text += "PEAK: the highest number of simultaneous origin requests\n"
@@ -45,6 +47,7 @@ extension Array: Report, BenchResult where Element == StampedeScenario.Result {
             ("seconds", .real(result.seconds)),
             ("reads", .integer(result.reads)),
             ("fills", .integer(result.fills)),
+            ("fills_per_expiry", result.fillsPerExpiry.map { .real($0) } ?? .null),
             ("concurrent_fills", .integer(result.concurrentFills)),
             ("duplicate_fills", .integer(result.duplicateFills)),
             ("refused_fills", .integer(result.refusedFills)),

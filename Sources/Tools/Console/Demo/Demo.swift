@@ -1,6 +1,8 @@
 import Glibc
+import LoadGenerator
+import ToolClient
 
-/// The steps of `kiln demo`: three nodes, a hot key, a node failure, and a near read.
+/// The steps of `kiln demo`: three nodes, a hot key, a stampede, a node failure and a near read.
 public struct Demo {
     private let cluster: LocalCluster
     private let seconds: Int
@@ -17,7 +19,7 @@ public struct Demo {
 
     /// Runs the steps, each of which returns what it has found, and ends with those findings.
     private func tell() throws(ConsoleError) {
-        var findings = [try tellOfCluster(), try tellOfCelebrity()]
+        var findings = [try tellOfCluster(), try tellOfCelebrity(), try tellOfStampede()]
         let victim = try cluster.leader()
         let other = victim == 1 ? 2 : 1
         findings += try tellOfDeath(of: victim, asking: other)
@@ -73,6 +75,34 @@ public struct Demo {
             table.append(["n\(number)", decimal(reads, places: 0), part])
         }
         return table
+    }
+
+    // MARK: A stampede
+
+    /// Lets plain clients read a key that expires, and counts their requests to the database.
+    private func tellOfStampede() throws(ConsoleError) -> String {
+        var settings = LoadSettings(servers: [])
+        for number in 1...3 { settings.servers.append(try ServerTarget(cluster.address(number))) }
+        var scenario = StampedeScenario(settings)
+        // The key is filled once, and then expires once or twice.
+        (scenario.originSeconds, scenario.seconds) = (0.1, seconds > 1 ? 2.6 : 1.5)
+        try say(
+            "\(settings.clients) clients read a key that expires every second, and ask a slow"
+                + " database if they miss:")
+        let result: StampedeScenario.Result
+        do {
+            result = try scenario.run(.plain) { _ in }
+            if let error = result.error { throw error }
+        } catch { return "The clients of a key that expires have FAILED: \(error)" }
+        guard let later = result.fillsPerExpiry.map({ decimal($0, places: 1) }) else {
+            return "The key of \(settings.clients) clients did NOT expire in time."
+        }
+        var table = Table(["WHEN", ">QUERIES"])
+        table.append(["at the first miss, from which Kiln learns", "\(result.firstFills)"])
+        table.append(["at each expiry", later])
+        try Terminal.write(table.text(styled: Terminal.isStyled))
+        return "\(settings.clients) clients with plain get and set made \(later) queries for an"
+            + " expired key."
     }
 
     // MARK: Failure and recovery

@@ -8,7 +8,7 @@ import ToolClient
 public struct StampedeScenario: Sendable {
     /// The strategy that clients use to fill a missing key.
     public enum Mode: String, CaseIterable, Sendable {
-        /// On a miss, every client fetches the value from the origin and stores it.
+        /// A client that gets a miss fetches the value from the origin and stores it.
         case plain
         /// On a miss, clients race to `add` a lock key.
         ///
@@ -33,6 +33,10 @@ public struct StampedeScenario: Sendable {
         public var reads: UInt64 = 0
         /// The number of requests to the origin.
         public var fills: UInt64 = 0
+        /// The requests among those that were made for the first miss of each key.
+        public var firstFills: UInt64 = 0
+        /// The number of times that a key was fetched again after it had been stored.
+        public var expiries: UInt64 = 0
         /// The number of origin requests that began while another for the same key was in progress.
         public var concurrentFills: UInt64 = 0
         /// The number of unnecessary origin requests, made while the key was already being fetched
@@ -53,6 +57,11 @@ public struct StampedeScenario: Sendable {
         public var latency = LatencyHistogram()
         /// The measured time in seconds.
         public var seconds = 0.0
+
+        /// The mean number of origin requests for an expiry, or nil if no key has expired.
+        public var fillsPerExpiry: Double? {
+            expiries == 0 ? nil : Double(fills - firstFills) / Double(expiries)
+        }
     }
 
     /// The load settings, which supply the servers, protocol, clients and key prefix.
@@ -122,6 +131,8 @@ public struct StampedeScenario: Sendable {
     private final class Origin: Sendable {
         private struct Key {
             var underWay = 0
+            /// The number of times that a request has begun while no other was in progress.
+            var rounds = 0
             /// The time until which the cache certainly has the value, in nanoseconds.
             var validUntil: Int64 = 0
         }
@@ -144,7 +155,12 @@ public struct StampedeScenario: Sendable {
         /// Records the start of an origin request for `key`.
         func begin(_ key: Int, at now: Int64) {
             state.withLock { state in
+                if state.keys[key].underWay == 0 {
+                    state.keys[key].rounds += 1
+                    if state.keys[key].rounds > 1 { state.result.expiries += 1 }
+                }
                 state.result.fills += 1
+                if state.keys[key].rounds == 1 { state.result.firstFills += 1 }
                 state.underWay += 1
                 state.result.peakOriginLoad = max(state.result.peakOriginLoad, state.underWay)
                 if state.keys[key].underWay > 0 { state.result.concurrentFills += 1 }
