@@ -62,7 +62,7 @@ struct LinkEvent {
         /// A greeting reaches the other side.
         case hello
         /// The answer to the greeting arrives, with the peer's clock reading.
-        case welcome(clock: Instant, bootID: UInt64, loop: Int)
+        case welcome(clock: Instant, bootID: UInt64, loop: Int, version: UInt16)
         /// The peer has closed the connection.
         case closed
     }

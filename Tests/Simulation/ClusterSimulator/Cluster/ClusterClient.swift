@@ -29,6 +29,8 @@ struct ClusterClient {
     var versions: [UInt64]
     /// The fill lease token for each key; 0 if none.
     var tokens: [UInt64]
+    /// The fill that the client sends next, because a read has missed.
+    var fill: PlannedFill?
     /// The lock and token used for fenced writes, even if the lock has since been lost.
     var right: FencedRight?
     /// The number of batches left before the client switches to another node.

@@ -32,6 +32,8 @@ final class ClusterLink {
     /// The process and the loop at the other end.
     var receiverBootID: UInt64 = 0
     var receiverLoop = 0
+    /// The current connection's version of the peer protocol.
+    var version = PeerVersions.latest
     /// The true time when the member was last heard from.
     var heardAt: Int64 = 0
     /// The true time when the member last answered a greeting.
@@ -77,6 +79,8 @@ final class ClusterFrame {
     let givenUpAt: Int64
     /// True if the sender's clock has leapt since the clocks were last compared.
     let isMistimed: Bool
+    /// False if a node at either end has a release whose requests do not name their clients.
+    let namesCaller: Bool
 
     init(
         _ header: PeerFrame, _ payload: [UInt8], _ operations: [ClusterOperation],
@@ -95,6 +99,7 @@ final class ClusterFrame {
             machine: link.receiver, bootID: link.receiverBootID, loop: link.receiverLoop)
         self.givenUpAt = givenUpAt
         self.isMistimed = isMistimed
+        namesCaller = link.version >= PeerVersions.callers
     }
 
     /// The payload's header, if the frame is a hand-off message.
@@ -158,6 +163,8 @@ final class ClusterPeer {
 /// A client's connection to one loop.
 final class ClusterConnection {
     let client: Int
+    /// The connection's number in the run, from 1.
+    let serial: Int
     let machine: Int
     var bootID: UInt64
     let loop: Int
@@ -178,6 +185,8 @@ final class ClusterConnection {
     var upload: ClientUpload?
     /// The flush that the connection's next command waits for.
     var flush: ClientFlush?
+    /// The observer's record of the last request that the node has seen.
+    var request = ObservedRequest()
     /// The number of commands that run even while paused, because they were already read.
     var readAhead = 0
     /// True in the middle of a multi-key line; `gathered` holds the keys to forward at its end.
@@ -200,19 +209,25 @@ final class ClusterConnection {
     /// The arrival time of the last replies sent.
     var lastArrival: Int64 = 0
 
-    init(client: Int, machine: Int, bootID: UInt64, loop: Int, _ router: inout ClusterRouter) {
+    init(
+        client: Int, serial: Int, machine: Int, bootID: UInt64, loop: Int,
+        _ router: inout ClusterRouter
+    ) {
         self.client = client
+        self.serial = serial
         self.machine = machine
         self.bootID = bootID
         self.loop = loop
-        var routing = Self.routing(of: client)
+        var routing = Self.routing(of: client, serial: serial)
         number = router.queue(of: &routing)
         self.routing = routing
     }
 
     /// Returns a new handle for a client's connection; one client in three gets only whole replies.
-    static func routing(of client: Int) -> RoutedConnection {
-        RoutedConnection(1, takesPartialReplies: client % 3 != 2)
+    static func routing(of client: Int, serial: Int) -> RoutedConnection {
+        var routing = RoutedConnection(UInt(serial), takesPartialReplies: client % 3 != 2)
+        routing.caller = FillHabits.caller(of: client, serial: serial)
+        return routing
     }
 
     var isUploading: Bool { upload != nil }

@@ -130,6 +130,11 @@ final class ClusterLoop {
         return connection.waiting.isEmpty && work.count { $0.connection === connection } == 1
     }
 
+    /// Returns the connection of one of the loop's own clients.
+    func connection(of caller: Caller) -> ClusterConnection? {
+        connections.first { $0.routing.caller.connection == caller.connection }
+    }
+
     /// Returns the connection that a frame arrived on.
     func peer(of frame: ClusterFrame) -> ClusterPeer {
         peer(over: frame.link, frame.connection, from: frame.sender)

@@ -95,6 +95,10 @@ final class ClusterOperation {
     var isLost = false
     /// True if the client was told that the write succeeded.
     var isAcknowledged = false
+    /// The connection and process that have sent the command, once their node has read it.
+    var caller = Caller.nobody
+    /// The node's clock at the end of the first turn in which the read waited for a fill.
+    var waitsSince: Instant?
 
     init(
         number: Int, client: Int = -1, kind: Kind, key: Int, isQuiet: Bool, keysBehind: Int = 0,

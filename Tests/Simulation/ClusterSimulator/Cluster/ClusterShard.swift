@@ -29,6 +29,8 @@ final class ClusterShard {
     var shard: ShardInstance
     /// The shard's event counts already added to the coverage.
     var counted: [UInt64] = [0, 0, 0, 0, 0, 0]
+    /// The observer's record of misses, deletes and flushes.
+    var misses = MissLedger()
     /// The nanoseconds that loading one segment of the previous process takes.
     private var loadingTime: Int64 = 0
     private let memory: [UnsafeMutableRawPointer]

@@ -39,6 +39,7 @@ enum ClusterSimulation {
                 try cluster.settle(within: tables, "a healed cluster stays whole")
                 try cluster.judgeLocks()
                 try cluster.judgeDebts()
+                try cluster.drillFills()
                 try cluster.retireGuests()
             }
             try cluster.drillFailover()

@@ -5,6 +5,7 @@ import Primitives
 extension WholeCluster {
     /// Generates a client's next batch at random.
     mutating func makeBatch(_ number: Int) -> [ClusterOperation] {
+        if let fill = makeFill(number) { return [fill] }
         if !isBinary(number), let batch = makeLeasedWrite(number) { return batch }
         let key = choices.below(keys.count)
         let isBehind = clients[number].connection.map(isBehind) ?? false
@@ -125,7 +126,7 @@ extension WholeCluster {
     }
 
     /// Returns true for the last quarter of the keys, which hold numbers.
-    private func isCounter(_ key: Int) -> Bool { key >= keys.count - keys.count / 4 }
+    func isCounter(_ key: Int) -> Bool { key >= keys.count - keys.count / 4 }
 
     private func isBinary(_ number: Int) -> Bool { clients[number].connection?.isBinary ?? false }
 
@@ -144,15 +145,17 @@ extension WholeCluster {
     /// Creates an operation in the protocol of the client's connection.
     mutating func make(
         _ kind: ClusterOperation.Kind, _ key: Int, _ number: Int, isQuiet: Bool = false,
-        keysBehind: Int = 0, fence: UInt64 = 0, seconds: Int? = nil, prefix: String? = nil
+        keysBehind: Int = 0, fence: UInt64 = 0, seconds: Int? = nil, prefix: String? = nil,
+        isLarge: Bool = false
     ) -> ClusterOperation {
         operations += 1
         world.coverage.add(.operations)
         let token = kind == .fill ? clients[number].tokens[key] : 0
+        let padding = String(repeating: "x", count: isLarge ? MissLedger.markerBytes : 0)
         let draft = CommandDraft(
             kind: kind, number: operations, key: prefix ?? "key-\(key)",
-            value: isCounter(key) ? "\(operations)00000" : "v\(operations)", isQuiet: isQuiet,
-            seconds: seconds ?? drawSeconds(kind),
+            value: isCounter(key) ? "\(operations)00000" : "v\(operations)\(padding)",
+            isQuiet: isQuiet, seconds: seconds ?? drawSeconds(kind),
             condition: kind == .cas ? clients[number].versions[key] : max(token, fence))
         let operation = ClusterOperation(
             number: operations, client: number, kind: kind, key: key, isQuiet: isQuiet,

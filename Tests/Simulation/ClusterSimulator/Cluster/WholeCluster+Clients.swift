@@ -64,6 +64,9 @@ extension WholeCluster {
             world.network[from: slow, to: connection.machine].cloggedUntil =
                 world.now + delays.within(ClusterClient.haste)
             pause = delays.within(0...20_000_000)
+        } else if !isAtPeace, batch[0].isPlainRead, filling.random.chance(permille: 300) {
+            // Another thread uses the connection while the first read may wait for a fill.
+            pause = filling.random.within(0...50_000_000)
         }
         world.schedule(
             .requests(ClusterBatch(connection, Array(batch[end...]))), after: arrival + pause)
@@ -118,9 +121,10 @@ extension WholeCluster {
     ) -> ClusterConnection? {
         guard let process = nodes[index].process else { return nil }
         let loop = process.loops[loop ?? choices.below(Self.loopsPerNode)]
+        filling.connections += 1
         let connection = ClusterConnection(
-            client: number, machine: index, bootID: process.bootID, loop: loop.number,
-            &loop.router)
+            client: number, serial: filling.connections, machine: index, bootID: process.bootID,
+            loop: loop.number, &loop.router)
         connection.isBinary = number != ClusterClient.driller && choices.chance(permille: 200)
         loop.ends[connection.number] = .client(connection)
         loop.connections.append(connection)
@@ -161,7 +165,7 @@ extension WholeCluster {
         }
         if replies.closes { return try hangUp(number) }
         if clients[number].open.isEmpty, !isStopped {
-            next(number, after: choices.within(ClusterClient.rest))
+            next(number, after: clients[number].fill?.delay ?? choices.within(ClusterClient.rest))
         }
     }
 
@@ -186,6 +190,7 @@ extension WholeCluster {
         try judgeBackups(of: operation, reply)
         if operation.isBinary { world.coverage.add(.binaryResponses) }
         clients[number].lastReply = reply
+        if reply == .miss, operation.isPlainRead { planFill(of: operation.key, number) }
         if let token = ClusterReply.fillToken(bytes) {
             world.coverage.add(.fillsGranted)
             try ledger.granted(token, by: operation)

@@ -25,6 +25,7 @@ extension WholeCluster {
             connection.isInLine && connection.waiting.isEmpty
             || connection.isUploading && connection.waiting.isEmpty && delays.chance(permille: 500)
         guard connection.flush == nil, !connection.isPaused || isReceived else {
+            noteUnread(operation, of: connection, loop)
             connection.waiting.append(operation)
             return false
         }

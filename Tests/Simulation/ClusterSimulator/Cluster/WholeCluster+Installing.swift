@@ -85,9 +85,11 @@ extension WholeCluster {
             try judgeAbandoned(by: table, process, loop)
             noteArrival(by: table, on: index, process)
         }
+        let flushes = flushes(news.flushes, for: loop, process)
+        note(flushes, reaching: process.shards[loop.number])
         loop.router.install(
-            ServeGate(table), OwnHandOffs(table, bootID: process.bootID),
-            flushes(news.flushes, for: loop, process), expectedBackups: news.expectedBackups)
+            ServeGate(table), OwnHandOffs(table, bootID: process.bootID), flushes,
+            expectedBackups: news.expectedBackups)
         try judgeDepartures(in: table, of: loop)
         try carryOut(loop)
         if isNew {

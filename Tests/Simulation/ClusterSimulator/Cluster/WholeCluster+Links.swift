@@ -92,18 +92,19 @@ extension WholeCluster {
         case .due where link.isBlocked: retry(link, event.owner)
         case .due:
             if link.state != .open { open(link, event.owner) }
-        case .welcome(let clock, let bootID, let receiverLoop):
+        case .welcome(let clock, let bootID, let receiverLoop, let version):
             guard link.state == .greeting else { return }
             link.state = .open
             link.receiverBootID = bootID
             link.receiverLoop = receiverLoop
+            link.version = version
             link.openedAt = world.now
             link.lastArrival = world.now
             link.lastReturn = world.now
             link.leaps = nodes[event.owner.machine].leaps
             loop.router.linkOpened(
-                link.number, clock: clock,
-                heardAt: self.clock(of: event.owner.machine), isTunnel: link.entrance != nil)
+                link.number, clock: clock, heardAt: self.clock(of: event.owner.machine),
+                isTunnel: link.entrance != nil, version: version)
             if link.entrance != nil { world.coverage.add(.tunnelsOpened) }
             try carryOut(loop)
         case .closed:
@@ -121,13 +122,13 @@ extension WholeCluster {
         let receiver = event.link.receiver
         guard let process = nodes[receiver].process, !postpone(action, for: receiver),
             nodes[receiver].id == event.link.member,
-            negotiate(from: event.owner.machine, to: receiver) != nil,
+            let version = negotiate(from: event.owner.machine, to: receiver),
             let delay = delivery(event.link, from: receiver, to: event.owner.machine)
         else { return }
         var answer = event
         answer.kind = .welcome(
             clock: clock(of: receiver), bootID: process.bootID,
-            loop: delays.below(Self.loopsPerNode))
+            loop: delays.below(Self.loopsPerNode), version: version)
         world.schedule(.link(answer), after: delay)
     }
 

@@ -137,6 +137,7 @@ extension WholeCluster {
         try carryOut(loop)
         try judgeUpkeep(of: items, loop, process)
         try judgeWaiting(process, loop)
+        try judgeFillWaits(loop)
         try judgeReceived(process, loop)
         process.shards[loop.number].maintain(at: loop.clock)
         try judgeRegions(loop, process)

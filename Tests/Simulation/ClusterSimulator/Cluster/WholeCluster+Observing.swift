@@ -20,12 +20,14 @@ struct ClusterExecution {
         /// The stored value, even if its version is below the key's bound.
         private let beneath: StoredValue?
         let expiry: Expiry?
+        let conditions: MissLedger.Conditions
 
         init(_ key: [UInt8], in shard: inout ShardInstance, at now: Moment) {
             (self.key, clocks) = (key, now.clocks)
             before = shard.peek(key, at: now)
             beneath = shard.peek(key, at: Moment(now.clocks, notBefore: .lowest))
             expiry = shard.expiry(of: key, at: now.instant)
+            conditions = MissLedger.Conditions(of: key, in: &shard, at: now)
         }
 
         /// Returns true if the item now expires earlier than it did.
@@ -53,8 +55,12 @@ struct ClusterExecution {
     /// The state, after a command, of a key whose item the command did not see.
     enum HiddenItem { case removed, stored }
 
-    /// The ticket of a deferred command; otherwise 0.
+    /// The ticket and the caller of a command that has waited for copies or for a fill.
     let ticket: UInt64
+    let caller: Caller
+    /// The command's outcome, or nil if the router does not report it.
+    let outcome: CommandResult.Outcome?
+    let conditions: MissLedger.Conditions
     let reply: [UInt8]
     let before, after: StoredValue?
     /// True if the command made the key's item expire earlier.
@@ -65,8 +71,13 @@ struct ClusterExecution {
     /// The shard's backup when the command ran, which may be before the end of its turn.
     let backupID: UInt64?
 
-    init(ticket: UInt64 = 0, since start: Snapshot, in shard: inout ShardInstance, reply: [UInt8]) {
-        (self.ticket, self.reply, backupID) = (ticket, reply, shard.backups.source.id)
+    init(
+        of command: QueuedCommand? = nil, _ outcome: CommandResult.Outcome?, since start: Snapshot,
+        in shard: inout ShardInstance, reply: [UInt8]
+    ) {
+        (ticket, caller) = (command?.ticket ?? 0, command?.caller ?? .nobody)
+        (self.outcome, conditions) = (outcome, start.conditions)
+        (self.reply, backupID) = (reply, shard.backups.source.id)
         (before, after) = (start.before, start.after(in: &shard))
         (isShortened, expiry) = (start.isShortened(in: &shard), start.expiry)
         hiddenItem = start.hiddenItem(in: &shard)
@@ -121,6 +132,7 @@ extension WholeCluster {
                 + "\(String(describing: before)) -> \(String(describing: after))")
         try judgeSoftness(ofExecuting: operation, execution)
         try judgeTime(operation, before, after, loop)
+        try judgeFill(execution, of: operation, frame, loop)
         try judgeReturn(executing: operation, loop)
         countKept(operation.key, before, after, process)
         try judgeFence(operation, before, after, execution.reply, on: node, process)
@@ -205,21 +217,34 @@ extension WholeCluster {
         else { return }
         let (executions, lessors, news) = (host.executions, host.lessors, host.news)
         (host.executions, host.lessors, host.news) = ([], [], [])
-        for execution in executions {
-            guard let deferred = process.deferred[execution.ticket] else {
-                throw Finding("what waits is known", "nobody knows command \(execution.ticket)")
-            }
-            world.coverage.add(.commandsQueued)
-            process.deferred[execution.ticket]?.isOver = true
-            if let frame = deferred.frame { try judgeDeadline(frame, loop) }
-            try judgeQueued(deferred.operation, loop, on: index)
-            try judge(execution, of: deferred.operation, deferred.frame, loop)
-        }
+        for execution in executions { try judge(queued: execution, loop, process) }
         for owner in lessors {
             world.coverage.add(.readLeases)
             try judgeLease(from: owner, on: nodes[index])
         }
         for item in news { try take(item, loop, process) }
+    }
+
+    /// Checks a command that has waited for copies, or a local read that has waited for a fill.
+    private mutating func judge(
+        queued execution: ClusterExecution, _ loop: ClusterLoop, _ process: ClusterProcess
+    ) throws(Finding) {
+        let (ticket, caller) = (execution.ticket, execution.caller)
+        // A read that is asked again has its reply slot as its ticket, unless it was forwarded.
+        if caller.isRepeat, process.deferred[ticket]?.frame?.header.caller != caller,
+            let read = loop.connection(of: caller)?.asked[Int(clamping: ticket)]?.first
+        {
+            try judgeQueued(read, loop, on: loop.address.machine)
+            return try judge(execution, of: read, nil, loop)
+        }
+        guard let deferred = process.deferred[ticket] else {
+            throw Finding("what waits is known", "nobody knows command \(ticket)")
+        }
+        world.coverage.add(.commandsQueued)
+        process.deferred[ticket]?.isOver = true
+        if let frame = deferred.frame { try judgeDeadline(frame, loop) }
+        try judgeQueued(deferred.operation, loop, on: loop.address.machine)
+        try judge(execution, of: deferred.operation, deferred.frame, loop)
     }
 
     private mutating func take(
@@ -258,7 +283,9 @@ extension WholeCluster {
         case .restartStageEnded(let stage): try noteEnd(of: stage, loop, process)
         case .admitted:
             process.items.recordOwner(process.control.identity.cluster, bootID: process.bootID)
-        case .handOff, .sentHandOffBytes, .copyEnded, .copiesRecalled, .owed, .stillOwed: break
+        case .handOff, .sentHandOffBytes, .copyEnded, .copiesRecalled, .owed, .stillOwed,
+            .fillWaits:
+            break
         }
     }
 
@@ -290,7 +317,12 @@ extension WholeCluster {
             return try judgeAcceptance(ofBackup: frame, answer: answer, loop)
         }
         if frame.link.guest != nil { try judgeLease(in: answer, loop) }
-        if frame.header.kind == .coherence { try judgeGrant(in: answer, to: frame.node, loop) }
+        if frame.header.kind == .coherence {
+            try judgeGrant(in: answer, to: frame.node, loop)
+            if case .flushSent(let sender)? = try? CoherenceMessage(protobuf: frame.payload).body {
+                loop.host.memory.noteFlush(sentBy: sender)
+            }
+        }
         guard frame.header.kind == .handOff else { return count(frame, answer: answer, loop) }
         world.coverage.add(.handOffMessages)
         let verdict = HandOffHeader(answer.span.bytes)

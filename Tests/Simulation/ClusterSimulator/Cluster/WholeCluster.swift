@@ -75,6 +75,7 @@ struct WholeCluster {
     /// The random stream for the fast failover.
     var accusing: SeededGenerator
     var restarts: RestartObserver
+    var filling: FillHabits
 
     var plan: FaultPlan
     var founding: FoundingPlan
@@ -137,6 +138,7 @@ struct WholeCluster {
         locking = SeededGenerator(seed: options.seed, purpose: 29)
         keeping = SeededGenerator(seed: options.seed, purpose: 50)
         restarts = RestartObserver(seed: options.seed)
+        filling = FillHabits(seed: options.seed)
         ledger = PromiseLedger(keys: count)
         fences = FenceLedger(keys: count)
         lastArrivals = Array(repeating: 0, count: options.nodes * options.nodes)

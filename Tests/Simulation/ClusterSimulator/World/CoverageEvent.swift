@@ -71,6 +71,10 @@ public enum CoverageEvent: Int, CaseIterable, Sendable {
     // Whole nodes: fill leases.
     case fillsGranted, fillsStored, fillsRefused, fillsReleased, fillsHeldBack
     case fillsAwaited, fillsEnded
+    // Whole nodes: the leases of plain reads.
+    case plainReadsWaited, readsAskedAgainHere, readsAskedAgainElsewhere, waitsEndedByRequests
+    case setsOvertaken, addsOvertaken, fillsOvertakenByFlushes, ownDeletesSpared, smallAddsSpared
+    case earlyRefreshes, stampedesDrilled, refreshesDrilled
     // Whole nodes: locks.
     case lockGrants, lockWaits, lockRenewals, locksForsaken, lockRetries, locksRefused
     case fencedWrites, lateWritesRefused, tokensLostWithOwners, locksRenewedLate
@@ -187,6 +191,9 @@ extension CoverageEvent {
         .uploadsBuffered, .uploadsRedirected, .clientFlushes, .flushesAwaited,
         .fillsGranted, .fillsStored, .fillsRefused, .fillsReleased, .fillsHeldBack,
         .fillsAwaited, .fillsEnded,
+        .plainReadsWaited, .readsAskedAgainHere, .readsAskedAgainElsewhere, .waitsEndedByRequests,
+        .setsOvertaken, .addsOvertaken, .fillsOvertakenByFlushes, .ownDeletesSpared,
+        .smallAddsSpared, .earlyRefreshes, .stampedesDrilled, .refreshesDrilled,
         .handOffsBegun, .handOffsSwitched, .handOffsEnded, .handOffsAborted, .coldBeginnings,
         .handOffsBegunAgain, .handOffMessages, .elementsApplied, .keysKept, .timesToLive,
         .leftEmpty, .drainsDone, .itemsAbandoned, .itemsKept, .itemsDelivered, .itemsSettled,

@@ -37,6 +37,7 @@ final class ClusterHost: RouterHost {
     }
 
     func shard(of hash: KeyHash) -> Int { memory.shard(of: hash) }
+    func account(of client: UInt) -> UInt64 { UInt64(client) / UInt64(FillHabits.accountSize) }
     func forbidsCopies(of key: UnsafeRawBufferPointer) -> Bool { false }
     func handle(_ message: CoherenceMessage) -> CoherenceMessage.Body? { nil }
     func use(_ body: (inout HandOffProgress) -> Void) { body(&memory.progress) }
@@ -82,7 +83,7 @@ final class ClusterHost: RouterHost {
         let outcome = shard.run(command, parser: RequestParser().forNodes, at: now, reply: &reply)
         executions.append(
             ClusterExecution(
-                ticket: command.ticket, since: snapshot, in: &shard,
+                of: command, outcome.result.outcome, since: snapshot, in: &shard,
                 reply: Array(reply.bytes.unsafeBytes[start...])))
         return outcome
     }

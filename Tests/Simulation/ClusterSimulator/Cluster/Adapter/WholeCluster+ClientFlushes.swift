@@ -44,6 +44,8 @@ extension WholeCluster {
         guard let memory = process(loop.address)?.memory else { return }
         world.coverage.add(.clientFlushes)
         let flush = ClientFlush(operation, loop, number: memory.flushes.begin(operation.prefix))
+        loop.router.noteFlush(by: connection.routing)
+        memory.noteFlush(sentBy: operation.caller.process)
         loop.router.beginFlush(operation.prefix, number: flush.number)
         memory.clientFlushes.append(flush)
         loop.knownFlushes.append(flush)

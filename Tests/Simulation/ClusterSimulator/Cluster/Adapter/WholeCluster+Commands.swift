@@ -16,6 +16,7 @@ extension WholeCluster {
         try closeCutConnections(loop)
         guard connection.isOpen, isRead(operation, of: connection, loop) else { return }
         compose(for: connection.number, loop)
+        announce(operation, of: connection, loop)
         operation.isBackedUp = keys[operation.key].withUnsafeBytes { loop.router.isBackedUp($0) }
         operation.addressBound = addressBound(of: operation.key, loop)
         if connection.hasGivenUp, operation.sent.command.verb.hasDataBlock,
@@ -114,9 +115,8 @@ extension WholeCluster {
         if header.kind == .backupRead { world.coverage.add(.backupReads) }
         try takeNote(of: frame, header, loop)
         loop.router.beginRequest(
-            header.identifier, of: frame.node, deadline: header.deadline,
-            isUnordered: header.kind.isUnordered,
-            into: &loop.reply)
+            header.identifier, of: frame.node, caller: header.caller, deadline: header.deadline,
+            isUnordered: header.kind.isUnordered, into: &loop.reply)
         for line in loop.router.served?.isOverdue == true ? [] : frame.lines {
             for operation in line {
                 let place = place(operation.forwarded, operation, isFirst: true, .peer(peer), loop)
@@ -198,6 +198,9 @@ extension WholeCluster {
         let event: CoverageEvent =
             if case .copy = route { .hotReadsOfCopies } else { .hotReadsOfRegions }
         try judge(hotReply: hotReply, as: event, against: start, of: operation, loop)
+        if outcome == .forwarded || outcome == .awaitsFill {
+            end.routing.noteOutstanding(operation.part)
+        }
         switch (outcome, end) {
         case (.answered(let result, let isFromRegion), _):
             if isFromRegion {
@@ -251,7 +254,8 @@ extension WholeCluster {
         }
         if execution.hasRun {
             let reply = Array(loop.reply.bytes.unsafeBytes[start...])
-            let seen = ClusterExecution(since: snapshot, in: &shard.shard, reply: reply)
+            let seen = ClusterExecution(
+                execution.result.outcome, since: snapshot, in: &shard.shard, reply: reply)
             try judge(seen, of: operation, from: end, frame, loop)
             // Simulated clients never outrun a hand-off, so throttle one at random instead.
             if !isAtPeace, !operation.isPlainRead, delays.chance(permille: 20) {
@@ -266,6 +270,8 @@ extension WholeCluster {
         if case .client(let connection) = end {
             if case .awaitsFill = execution {
                 world.coverage.add(.fillsAwaited)
+                connection.routing.noteOutstanding(operation.part)
+                connection.noteGathered(loop, before: 1)
                 connection.note([operation], loop)
             }
             if !goesOn { try closeCutConnections(loop) }

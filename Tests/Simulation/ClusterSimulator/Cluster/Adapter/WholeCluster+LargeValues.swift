@@ -107,8 +107,10 @@ extension WholeCluster {
                 "a key is changed by the node that serves it",
                 "m\(loop.address.machine) executes \(operation.brief)")
         }
+        // The router returns no outcome here, and only that of a `set` is certain.
         let execution = ClusterExecution(
-            since: snapshot, in: &loop.shard(of: hashes[operation.key]).shard,
+            operation.kind == .set ? .stored : nil, since: snapshot,
+            in: &loop.shard(of: hashes[operation.key]).shard,
             reply: Array(loop.reply.bytes.unsafeBytes.dropFirst(start)))
         try judge(execution, of: operation, from: .client(connection), nil, loop)
     }

@@ -125,11 +125,13 @@ extension WholeCluster {
             node.keeper.loadsSlowly ? Self.slowestLoading : usual, clock(of: node.index)
         )
         node.keeper.loadsSlowly = false
+        let patterns = FillPatterns()
         return (0..<Self.shardsPerNode).map { index in
             let shard = ClusterShard(
                 index: index, in: items.pool,
                 remains: items.source == nil ? nil : items.remains[index],
                 checksFences: !has(.fencesIgnored))
+            shard.shard.fills.misses = MissLeases(patterns, shards: Self.shardsPerNode)
             if shard.isLoading { shard.loadSlowly(time, from: now) }
             return shard
         }

@@ -341,7 +341,8 @@ extension ClusterLoop {
 
     /// Takes over a connection of the previous process.
     fileprivate func attach(_ connection: ClusterConnection) {
-        connection.routing = ClusterConnection.routing(of: connection.client)
+        connection.routing = ClusterConnection.routing(
+            of: connection.client, serial: connection.serial)
         connection.number = router.queue(of: &connection.routing)
         connection.bootID = address.bootID
         (connection.isPassedOn, connection.isPaused, connection.readAhead) = (false, false, 0)
