@@ -187,16 +187,15 @@ def test_a_client_that_gets_and_adds(waiting: Server) -> None:
 
 @pytest.mark.skipif(kind_under_test() == "memcached", reason="it makes nobody wait")
 def test_a_read_waits_for_what_another_client_fetches(waiting: Server) -> None:
-    with waiting.connect() as first, waiting.connect() as second:
+    with waiting.connect() as first, waiting.connect() as second, waiting.connect() as third:
         assert ask(first, request(binary.GETK, b"page:1")).status == binary.NOT_FOUND
-        # Quiet reads are parts of a row, which would wait as a whole.
-        assert drain(second, request(binary.GETKQ, b"page:1")) == []
         second.send(request(binary.GETK, b"page:1", opaque=7))
+        # A quiet read waits together with the `noop` that ends it.
+        third.send(request(binary.GETKQ, b"page:1", opaque=7) + request(binary.NOOP))
         assert ask(first, store(binary.SET, b"page:1", b"value")).status == 0
-        second.send(request(binary.NOOP))
-        response = read(second)
-        assert (response.opaque, response.key, response.value) == (7, b"page:1", b"value")
-        assert read(second).opcode == binary.NOOP
+        for response in (read(second), read(third)):
+            assert (response.opaque, response.key, response.value) == (7, b"page:1", b"value")
+        assert read(third).opcode == binary.NOOP
 
 
 def test_a_long_pipeline(endpoint: Server) -> None:

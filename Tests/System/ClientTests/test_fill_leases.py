@@ -118,12 +118,11 @@ def test_classic_clients_of_a_prefix_wait_for_the_first(node: Server, timing: Ti
         assert len(replies) == 1
         head, value, end, _ = replies.pop().split(b"\r\n")
         assert head.startswith(b"VALUE page:1 7 4 ") and (value, end) == (b"body", b"END")
-        # Requests outside the rule wait for no other client: other prefixes, several keys, pipelines.
+        # Requests outside the rule wait for no other client: other prefixes, pipelines.
         begin = time.monotonic()
         with node.connect() as other:
-            for request in (b"get paper\r\n", b"get page:2 page:3\r\n"):
-                for connection in (first, other):
-                    assert connection.ask(request, b"END\r\n") == b"END\r\n"
+            for connection in (first, other):
+                assert connection.ask(b"get paper\r\n", b"END\r\n") == b"END\r\n"
             assert first.ask(b"get page:4\r\n", b"END\r\n") == b"END\r\n"
             other.send(b"get page:4\r\nset page:4 0 0 1\r\nx\r\n")
             assert other.read_until(b"STORED\r\n") == b"END\r\nSTORED\r\n"

@@ -8,6 +8,7 @@ import pytest
 
 from blackbox.cluster import Cluster
 from blackbox.network import NetworkCluster, reason_to_skip
+from fill_tools import forwarding_cluster_fixture, site_fixture, standalone_node_fixture  # noqa: F401
 
 
 @pytest.fixture(scope="session")

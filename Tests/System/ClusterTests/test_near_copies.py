@@ -101,7 +101,7 @@ def test_a_known_miss_ends_when_the_key_is_added(cluster: NearCluster) -> None:
         assert near.get(b"absent") == b"a"
 
 
-def test_a_miss_under_a_fill_rule_always_reaches_the_owner(cluster: NearCluster, region: Region) -> None:
+def test_a_miss_under_a_fill_rule_is_not_kept_during_its_lease(cluster: NearCluster, region: Region) -> None:
     with cluster.nodes[NEAR].connect() as near:
         for _ in range(5):
             assert near.ask(b"get filled:a filled:b\r\n", b"END\r\n") == b"END\r\n"
