@@ -23,6 +23,7 @@ PAGES = {
     "side_by_side": "Benchmarks/Peers/side_by_side.py --rounds 5 --seconds 1",
     "large_values": "Benchmarks/Peers/large_values.py --pairs 3 --seconds 0.5",
     "near_share": "Benchmarks/Scenarios/near_share.py",
+    "fills": "Benchmarks/Scenarios/fills.py",
     "failover": "Benchmarks/Scenarios/failover.py --faults 20 --stalls 0 --items",
     # memcached's stale values vary widely between crashes.
     "django": "scripts/apps django --rounds 10 --jobs 3",

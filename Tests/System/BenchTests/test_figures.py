@@ -14,7 +14,7 @@ sys.path.append(str(BENCHMARKS))
 import figures  # noqa: E402
 from common.plot import bar_chart  # noqa: E402
 
-MAX_PAGES = 16
+MAX_PAGES = 17
 #: The tools that record pages and their input, and the checks `make one-hop` and `scripts/apps failover`.
 NOT_BENCHMARKS = {
     *("figures.py", "record.py", "replay/record_pages.py"),

@@ -1,0 +1,1 @@
+"""The clients and the events of Scenarios/fills.py."""
