@@ -263,18 +263,35 @@ extension ShardInstance {
         events.record(.deleted(command: command), key: key, size: store.valueCount(of: item))
     }
 
+    /// Returns the item for a plain read, or reports the lookup of a key that has none.
+    @inline(__always)
+    mutating func read(_ key: RawSpan, _ hash: KeyHash, _ now: Moment) -> RetrievedItem? {
+        switch store.retrieve(key, hash, now) {
+        case .found(let found): return found
+        case .missing: noteFetch(of: nil, key, hash, now, isMissing: true)
+        case .invalid: noteFetch(of: nil, key, hash, now)
+        }
+        return nil
+    }
+
     /// Reports a lookup to `watch` clients and, on a miss, counts whether the item had expired or
     /// been flushed.
+    ///
+    /// `isMissing` saves a second lookup if the key is known to have not even an invalid item.
     @inline(never)
     mutating func noteFetch(
-        of item: Item?, _ key: RawSpan, _ hash: KeyHash, _ now: Moment
+        of item: Item?, _ key: RawSpan, _ hash: KeyHash, _ now: Moment, isMissing: Bool = false
     ) {
         var status: StaticString = "found"
         var size = 0
         if let item {
             size = store.valueCount(of: item)
         } else {
-            switch store.absence(of: key, hash: hash, at: now.instant, notBefore: now.notBefore) {
+            let absence =
+                isMissing
+                ? store.absence(ofMissing: hash)
+                : store.absence(of: key, hash: hash, at: now.instant, notBefore: now.notBefore)
+            switch absence {
             case .unknown where !expiredWrites.remove(hash):
                 status = "not_found"
             case .unknown, .expired:

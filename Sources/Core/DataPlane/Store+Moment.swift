@@ -13,7 +13,7 @@ extension Store {
 
     /// Like ``find(_:_:_:)``, but counts a read and decodes the fields of the reply.
     @inline(__always)
-    mutating func retrieve(_ key: RawSpan, _ hash: KeyHash, _ now: Moment) -> RetrievedItem? {
+    mutating func retrieve(_ key: RawSpan, _ hash: KeyHash, _ now: Moment) -> Retrieval {
         retrieve(
             key, hash: hash, at: now.instant, notBefore: now.notBefore,
             writtenSince: now.writtenSince)

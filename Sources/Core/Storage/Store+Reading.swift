@@ -22,25 +22,32 @@ public struct RetrievedItem {
     public var isOnFlash: Bool { value.count != valueCount }
 }
 
+/// The result of a read.
+public enum Retrieval {
+    case found(RetrievedItem)
+    /// The key has no item.
+    case missing
+    /// The key's item must not be served; ``Store/absence(of:hash:at:notBefore:)`` says why.
+    case invalid
+}
+
 extension Store {
     /// Combines ``find(_:hash:at:notBefore:writtenSince:)`` and ``noteRead(_:at:)``, and decodes
     /// the reply's fields.
-    ///
-    /// - Returns: nil if there is no item to serve.
     public mutating func retrieve(
         _ key: RawSpan, hash: KeyHash, at now: Instant, notBefore: Version, writtenSince: UInt64 = 0
-    ) -> RetrievedItem? {
+    ) -> Retrieval {
         let mixed = mixed(hash)
         let keyCount = key.byteCount
-        guard let item = key.withUnsafeBytes({ locate($0, mixed) }) else { return nil }
+        guard let item = key.withUnsafeBytes({ locate($0, mixed) }) else { return .missing }
         let layout = item.layout
         let options = layout.options
         let plain = options.isDisjoint(with: ItemOptions.layout)
-        if layout.version < notBefore || isFlushed(layout) { return nil }
-        if writtenSince != 0 && layout.version.writtenEpoch < writtenSince { return nil }
+        if layout.version < notBefore || isFlushed(layout) { return .invalid }
+        if writtenSince != 0 && layout.version.writtenEpoch < writtenSince { return .invalid }
         var flags: UInt32 = 0
         if !plain {
-            if layout.expiry.hasPassed(at: now) { return nil }
+            if layout.expiry.hasPassed(at: now) { return .invalid }
             if options.contains(.flags) {
                 flags = layout.address.load(fromByteOffset: ItemLayout.headerBytes, as: UInt32.self)
             }
@@ -51,20 +58,22 @@ extension Store {
         let start =
             plain ? layout.address + (ItemLayout.headerBytes &+ keyCount) : layout.valueStart
         let count = layout.valueCount
-        return RetrievedItem(
-            item: item, value: UnsafeRawBufferPointer(start: start, count: count),
-            valueCount: count, flags: flags, state: state)
+        return .found(
+            RetrievedItem(
+                item: item, value: UnsafeRawBufferPointer(start: start, count: count),
+                valueCount: count, flags: flags, state: state))
     }
 
     @inline(never)
     private mutating func retrieve(reference item: Item, flags: UInt32, at now: Instant)
-        -> RetrievedItem?
+        -> Retrieval
     {
-        guard !flash.hasLost(item.layout) else { return nil }
+        guard !flash.hasLost(item.layout) else { return .invalid }
         noteRead(item, at: now)
-        return RetrievedItem(
-            item: item, value: UnsafeRawBufferPointer(start: nil, count: 0),
-            valueCount: item.layout.wholeValueCount, flags: flags, state: item.layout.state)
+        return .found(
+            RetrievedItem(
+                item: item, value: UnsafeRawBufferPointer(start: nil, count: 0),
+                valueCount: item.layout.wholeValueCount, flags: flags, state: item.layout.state))
     }
 }
 

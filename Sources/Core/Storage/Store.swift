@@ -192,16 +192,7 @@ public struct Store: ~Copyable {
         of key: RawSpan, hash: KeyHash, at now: Instant, notBefore: Version
     ) -> Absence {
         key.withUnsafeBytes { bytes in
-            let mixed = mixed(hash)
-            guard let item = locate(bytes, mixed) else {
-                switch index.hasMarkers ? index.takeMarker(mixed, at: balance.clock) : nil {
-                case .expired: return .expired
-                case .flushed: return .flushed
-                case .evicted(let ghost): balance.recordMiss(ghost, memoryBytes: heldBytes)
-                case nil: break
-                }
-                return .unknown
-            }
+            guard let item = locate(bytes, mixed(hash)) else { return absence(ofMissing: hash) }
             // The item is below one of the caller's bounds, and may be valid for other callers.
             if isServed(item.layout, at: now) { return .flushed }
             let isFlushed = item.layout.version < notBefore || self.isFlushed(item.layout)
@@ -209,6 +200,17 @@ public struct Store: ~Copyable {
             remove(item)
             return isFlushed ? .flushed : hasExpired ? .expired : .unknown
         }
+    }
+
+    /// Like ``absence(of:hash:at:notBefore:)``, for a key that is known to have no item.
+    public mutating func absence(ofMissing hash: KeyHash) -> Absence {
+        switch index.hasMarkers ? index.takeMarker(mixed(hash), at: balance.clock) : nil {
+        case .expired: return .expired
+        case .flushed: return .flushed
+        case .evicted(let ghost): balance.recordMiss(ghost, memoryBytes: heldBytes)
+        case nil: break
+        }
+        return .unknown
     }
 
     /// Records a read of the item, for the eviction policy.

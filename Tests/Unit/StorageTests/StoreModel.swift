@@ -223,7 +223,7 @@ struct ModelRun: ~Copyable {
         let name = keys[key]
         let hash = KeyHash(of: name.span.bytes)
         guard
-            let found = store.retrieve(
+            case .found(let found) = store.retrieve(
                 name.span.bytes, hash: hash, at: clock.now, notBefore: .lowest)
         else {
             fail("an item is found but not retrieved", key)

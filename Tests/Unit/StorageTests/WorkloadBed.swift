@@ -86,7 +86,7 @@ final class WorkloadBed {
         reads += 1
         return withKey(key) { shard, name, hash in
             let now = clock.now
-            if shard.store.retrieve(name, hash: hash, at: now, notBefore: .lowest) != nil {
+            if case .found = shard.store.retrieve(name, hash: hash, at: now, notBefore: .lowest) {
                 return true
             }
             _ = shard.store.absence(of: name, hash: hash, at: now, notBefore: .lowest)

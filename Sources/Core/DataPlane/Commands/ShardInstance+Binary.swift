@@ -64,11 +64,7 @@ extension ShardInstance {
     private mutating func find(
         forBinary key: RawSpan, _ hash: KeyHash, _ now: Moment
     ) -> RetrievedItem? {
-        guard let found = store.retrieve(key, hash, now)
-        else {
-            noteFetch(of: nil, key, hash, now)
-            return nil
-        }
+        guard let found = read(key, hash, now) else { return nil }
         if watching.contains(.fetchers) { noteFetch(of: found.item, key, hash, now) }
         return found.state.contains(.stub) ? nil : found
     }

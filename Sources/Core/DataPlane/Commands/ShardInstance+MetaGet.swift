@@ -34,9 +34,7 @@ extension ShardInstance {
     public mutating func retrieveMeta(
         key: RawSpan, hash: KeyHash, at now: Moment, reply: inout ReplyBuffer
     ) -> CommandResult? {
-        guard let found = store.retrieve(key, hash, now)
-        else {
-            noteFetch(of: nil, key, hash, now)
+        guard let found = read(key, hash, now) else {
             counters.cmdGet &+= 1
             counters.getMisses &+= 1
             reply.bytes.append("EN\r\n")

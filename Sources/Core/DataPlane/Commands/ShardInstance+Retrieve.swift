@@ -21,11 +21,7 @@ extension ShardInstance {
         _ verb: Verb, key: RawSpan, hash: KeyHash, exptime: Int64, at now: Moment,
         reply: inout ReplyBuffer
     ) -> CommandResult {
-        guard let found = store.retrieve(key, hash, now)
-        else {
-            noteFetch(of: nil, key, hash, now)
-            return miss(verb, key, hash, now)
-        }
+        guard let found = read(key, hash, now) else { return miss(verb, key, hash, now) }
         if watching.contains(.fetchers) { noteFetch(of: found.item, key, hash, now) }
         guard !found.state.contains(.stub) else { return miss(verb, key, hash, now) }
         let showsCAS = verb == .gets || verb == .gats

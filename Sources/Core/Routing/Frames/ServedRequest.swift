@@ -94,12 +94,28 @@ public struct ServedRequest: Sendable {
     ///   - reply: Holds the frame.
     /// - Returns: True if the buffer still has the commands' replies; and the discarded splices,
     ///   whose pins the caller must release.
+    @inline(__always)
     consuming func finish(
         _ text: UnsafeRawBufferPointer, epoch: UInt64, at now: Instant,
         into reply: inout ReplyBuffer
     ) -> (isAnswered: Bool, pins: [Splice]) {
-        if isDeferred { return (false, reply.truncate(to: start)) }
         let count = reply.count - composed - PeerFrame.headerBytes
+        if isDeferred || refusal != nil || count > ReplyAllowance.leastBytes,
+            let pins = withdraw(count, text, epoch: epoch, at: now, from: &reply)
+        {
+            return (false, pins)
+        }
+        reply.bytes.overwrite(UInt32(truncatingIfNeeded: count), at: start)
+        return (true, [])
+    }
+
+    /// Removes or refuses a reply of `count` bytes and returns its splices, unless it may be sent.
+    @inline(never)
+    private func withdraw(
+        _ count: Int, _ text: UnsafeRawBufferPointer, epoch: UInt64, at now: Instant,
+        from reply: inout ReplyBuffer
+    ) -> [Splice]? {
+        if isDeferred { return reply.truncate(to: start) }
         if isUnordered, ReplyAllowance.isExceeded(by: count, in: identifier), refusal == nil,
             !hasWonFill
         {
@@ -110,15 +126,13 @@ public struct ServedRequest: Sendable {
             details.withUnsafeBytes {
                 Self.refuse(identifier, .tooLarge, $0, epoch: epoch, at: now, into: &reply.bytes)
             }
-            return (false, pins)
+            return pins
         }
-        if let refusal = refusal ?? Self.objection(to: count, text, isUnordered: isUnordered) {
-            let pins = reply.truncate(to: start)
-            Self.refuse(identifier, refusal, text, epoch: epoch, at: now, into: &reply.bytes)
-            return (false, pins)
-        }
-        reply.bytes.overwrite(UInt32(truncatingIfNeeded: count), at: start)
-        return (true, [])
+        guard let refusal = refusal ?? Self.objection(to: count, text, isUnordered: isUnordered)
+        else { return nil }
+        let pins = reply.truncate(to: start)
+        Self.refuse(identifier, refusal, text, epoch: epoch, at: now, into: &reply.bytes)
+        return pins
     }
 
     /// Returns a refusal if a reply of `count` bytes is too large to send.
