@@ -6,7 +6,7 @@
 
 ARGS ?=
 
-demo:  ## run a three-node demo of a hot key, a crash and a near node; unoptimised unless `make build` has run
+demo:  ## run a three-node demo of a hot key, a stampede, a crash and a near node; unoptimised unless `make build` has run
 	scripts/demo
 
 build:  ## install build dependencies and build .build/release/kiln, which runs without Swift

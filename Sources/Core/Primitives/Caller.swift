@@ -40,6 +40,10 @@ public struct Caller: Equatable, Sendable {
     @inlinable
     public var process: UInt32 { UInt32(truncatingIfNeeded: bits &>> 20) }
 
+    /// A caller that stands for all connections of the process, and equals none of them.
+    @inlinable
+    public var wholeProcess: Caller { Caller(bits: bits & ~0xF_FFFF | 1 << Self.bitCount) }
+
     /// The connection, which includes its process.
     @inlinable
     public var connection: UInt64 { bits &>> 4 }

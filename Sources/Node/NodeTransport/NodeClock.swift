@@ -71,7 +71,7 @@ package struct NodeClock: Sendable {
     }
 
     /// A hash of the kernel's boot ID, or 0 if that can't be read.
-    private static let machineBootID: UInt64 = {
+    package static let machineBootID: UInt64 = {
         let text = Array((readSmallFile("/proc/sys/kernel/random/boot_id") ?? "").utf8.prefix(36))
         return text.count == 36 ? KeyHash(of: text.span.bytes).value : 0
     }()

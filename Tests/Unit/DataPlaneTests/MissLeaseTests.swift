@@ -119,6 +119,49 @@ import Testing
         harness.shard.fills.misses.isUnfilled(Array(key.utf8).span.bytes, hash(key), for: ann)
     }
 
+    @Test func waitsInVainEndAlthoughNoKeyIsReadAgain() {
+        teach()
+        var waits = 0
+        for number in 1...10 {
+            miss("page:\(number)", ann)
+            if miss("page:\(number)", bob) == "waits" { waits += 1 }
+            pass(0.3)
+        }
+        #expect(waits == 2)
+    }
+
+    @Test func onlySomeAwaitedLeasesAreRemembered() {
+        teach()
+        let (patterns, key) = (harness.shard.fills.misses.patterns, Array("page:1".utf8))
+        var awaited = AwaitedLeases()
+        for number in 0...UInt64(AwaitedLeases.limit) {
+            awaited.add(key.span.bytes, KeyHash(value: number), overdue: .distantPast)
+        }
+        for number in 1..<UInt64(AwaitedLeases.limit) { awaited.remove(KeyHash(value: number)) }
+        awaited.chargeOverdue(to: patterns, at: harness.now.instant)
+        #expect(patterns.filled(key.span.bytes)?.credit == 4)
+    }
+
+    @Test func oneLateStoreDoesNotMakeAbsentKeysSlow() {
+        teach(seconds: 0.005)
+        miss("page:1", ann)
+        pass(50)
+        store("page:1", ann)
+        miss("page:404", ann)
+        pass(0.25)
+        #expect(miss("page:404", bob) == "none")
+    }
+
+    @Test(arguments: [("set", 0.05, 50), ("set", 0.1, 100), ("add", 0.1, 100)])
+    func aWaitDoesNotCountAsTheTimeOfAFill(verb: String, seconds: Double, longest: Int) {
+        teach()
+        #expect([miss("page:1", ann), miss("page:1", bob)] == ["holds", "waits"])
+        pass(0.2 + seconds)
+        for caller in [ann, bob] { store("page:1", caller, verb: verb) }
+        let record = harness.shard.fills.misses.patterns.filled(Array("page:1".utf8).span.bytes)
+        #expect(record?.longest == longest)
+    }
+
     @Test func aPatternThatOnlyInheritsStopsAfterOneUnfilledKey() {
         teach()
         #expect([miss("page:flag", ann), miss("page:flag", ann)] == ["holds", "holds"])
@@ -227,12 +270,32 @@ import Testing
         #expect(has("page:1") && has("page:2") && has("page:3"))
     }
 
-    @Test func aLargeLockThatAnotherHolderHasReleasedIsKept() {
+    @Test func aLaterDeleteDoesNotOvertakeAProcessThatHasWritten() {
         teach()
-        miss("page:1", ann)
-        store("page:1", bob, verb: "add", Self.large)
-        send("delete page:1", bob)
-        store("page:1", ann, verb: "add", Self.large)
+        for key in ["page:1", "page:2", "page:3"] { miss(key, ann) }
+        send("delete page:1", ann)
+        store("page:2", annsPool)
+        for key in ["page:1", "page:2"] { send("delete \(key)", editor) }
+        // A node of an earlier release does not say whose delete it forwards.
+        send("delete page:3", .nobody)
+        for key in ["page:1", "page:2", "page:3"] {
+            store(key, ann)
+            #expect(has(key), "\(key)")
+        }
+    }
+
+    @Test(arguments: ["holder", "worker", "extended", "late"])
+    func aLargeLockThatWasReleasedIsKept(release: String) {
+        teach()
+        miss("page:1", release == "late" ? bob : ann)
+        store("page:1", bob, verb: "add", Self.large, ttl: 1)
+        if release == "extended" { store("page:1", bob, Self.large) }
+        if release == "late" {
+            pass(2)
+            miss("page:1", ann)
+        }
+        send("delete page:1", release == "worker" ? editor : bob)
+        #expect(store("page:1", ann, verb: "add", Self.large) == "STORED\r\n")
         #expect(store("page:1", cy, verb: "add", Self.large) == "NOT_STORED\r\n")
     }
 

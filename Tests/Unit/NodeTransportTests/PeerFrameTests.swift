@@ -14,9 +14,11 @@ import Testing
     @Test func aHeaderReadsBackAsItWasWritten() {
         for kind in 1...11 {
             guard let kind = PeerFrame.Kind(rawValue: UInt8(kind)) else { continue }
-            let frame = PeerFrame(
-                kind, payloadCount: 1_234_567, identifier: .max - 3, epoch: 1 << 40,
+            var frame = PeerFrame(
+                kind, payloadCount: 1_234_567, identifier: .max - 3,
+                epoch: kind.isRequest ? Version.epochLimit : 1 << 40,
                 deadline: Instant(nanoseconds: -5))
+            if kind.isRequest { frame.caller = Caller(bits: 1 << Caller.bitCount - 1) }
             let bytes = encoded(frame)
             #expect(bytes.count == PeerFrame.headerBytes)
             let read = bytes.withUnsafeBytes { $0.baseAddress.flatMap { PeerFrame(at: $0) } }
@@ -46,8 +48,17 @@ import Testing
         }
     }
 
+    @Test func onlyRepliesHaveFillReports() {
+        for kind in (1...11).compactMap({ PeerFrame.Kind(rawValue: $0) }) {
+            var bytes = encoded(PeerFrame(kind, payloadCount: 1, epoch: 1))
+            bytes[5] = 2
+            let read = bytes.withUnsafeBytes { $0.baseAddress.flatMap { PeerFrame(at: $0) } }
+            #expect(read?.hasFillReport == (kind == .reply ? true : nil))
+        }
+    }
+
     @Test func whatNoNodeSendsIsNoHeader() {
-        for (position, byte) in [(4, UInt8(0)), (4, 30), (5, 1), (5, 2), (3, 0xFF)] {
+        for (position, byte) in [(4, UInt8(0)), (4, 30), (5, 1), (5, 4), (3, 0xFF)] {
             var bytes = encoded(PeerFrame(.reply, payloadCount: 1, identifier: 1, epoch: 1))
             bytes[position] = byte
             let read = bytes.withUnsafeBytes { $0.baseAddress.flatMap { PeerFrame(at: $0) } }

@@ -34,8 +34,8 @@ import Testing
         let hash = bench.hash(key)
         Array(key.utf8).withUnsafeBytes {
             bench.router.gather(
-                $0, hash, verb, exptime: 0, isBackedUp: false, for: owner, of: client,
-                behind: &bench.reply)
+                $0, hash, verb, exptime: 0, isBackedUp: false, caller: .nobody, for: owner,
+                of: client, behind: &bench.reply)
         }
     }
 

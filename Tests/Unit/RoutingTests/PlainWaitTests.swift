@@ -68,7 +68,8 @@ import Testing
         let advice = FillAdvice(
             bench.hash(remote), isHolder: isHolder, expected: .milliseconds(expected),
             overdue: .seconds(1))
-        var (frame, reply) = (ByteWriter(capacity: 64), ByteWriter(capacity: 64))
+        var frame = ByteWriter(capacity: 64)
+        var reply = ByteWriter(capacity: 64)
         reply.append("END\r\n")
         (text.map { Array($0.utf8) } ?? payload).withUnsafeBytes {
             FillReport.append([advice], request: $0, to: &reply)
@@ -167,11 +168,15 @@ import Testing
             try advise()
             return bench.take(client) == "" ? client : nil
         }
-        let first = try #require(try waits().flatMap { handles[$0] })
-        bench.pass(milliseconds: 100)
-        _ = bench.router.hangUp(first)
-        #expect(try waits() == nil)
-        bench.pass(milliseconds: FillWaits.memory.wholeMilliseconds)
+        // One hang-up may be a client that was stopped, and a second one shows a timeout.
+        for length in [FillWaits.trial, FillWaits.memory] {
+            let client = try #require(try waits().flatMap { handles[$0] })
+            bench.pass(milliseconds: 100)
+            _ = bench.router.hangUp(client)
+            bench.pass(milliseconds: length.wholeMilliseconds - 1)
+            #expect(try waits() == nil)
+            bench.pass(milliseconds: 1)
+        }
         #expect(try waits() != nil)
     }
 

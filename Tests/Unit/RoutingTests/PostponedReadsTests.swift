@@ -32,8 +32,8 @@ import Testing
             let (hash, place) = (bench.hash(key), bench.place(owner))
             Array(key.utf8).withUnsafeBytes {
                 bench.router.gather(
-                    $0, hash, .get, exptime: 0, isBackedUp: false, for: place, of: client,
-                    behind: &bench.reply)
+                    $0, hash, .get, exptime: 0, isBackedUp: false, caller: .nobody, for: place,
+                    of: client, behind: &bench.reply)
             }
         }
         bench.router.sendGathered(behind: &bench.reply)

@@ -33,6 +33,10 @@ public final class FillPatterns: Sendable {
         let pattern: UInt64
         /// The family, or 0 if the key has no separator.
         let family: UInt64
+
+        init(of key: RawSpan) {
+            (pattern, family) = (FillPatterns.pattern(of: key), FillPatterns.family(of: key))
+        }
     }
 
     /// The number of entries, which take 32 KiB.
@@ -104,10 +108,9 @@ public final class FillPatterns: Sendable {
     ///
     /// A pattern with fills of its own pays only if a reader has waited. A crawler that asks for
     /// absent articles thus takes no protection from the popular ones.
-    func noteUnfilled(_ key: RawSpan, wasAwaited: Bool) {
-        let name = Self.pattern(of: key)
+    func noteUnfilled(_ names: Names, wasAwaited: Bool) {
+        let (name, family) = (names.pattern, names.family)
         guard var known = self[name] else {
-            let family = Self.family(of: key)
             guard var inherited = self[family], inherited.isFilled else { return }
             self[name] = Record(credit: 0)
             inherited.credit -= wasAwaited ? Self.penalty : 0
@@ -131,9 +134,9 @@ public final class FillPatterns: Sendable {
                 credit: firstCredit, hasFill: true, usual: milliseconds, longest: milliseconds)
         }
         record.credit += 1
-        // One stalled filler must not make the next fill look too slow to wait for.
+        // One stalled filler must neither end the waits for later fills nor lengthen them much.
         record.usual += (min(milliseconds, 2 * record.usual + 50) - record.usual) / 4
-        record.longest = max(milliseconds, record.longest * 4 / 5)
+        record.longest = max(min(milliseconds, 2 * record.longest + 50), record.longest * 4 / 5)
         return record
     }
 

@@ -3,7 +3,7 @@
 // 1. A key's first miss takes its lease. If the key's pattern is filled, later readers are advised
 //    to wait.
 // 2. A delete or flush overtakes every connection that has missed the key and not yet stored it,
-//    unless that connection's own process has sent it. An overtaken fill is not kept.
+//    unless its own process has written the key meanwhile. An overtaken fill is not kept.
 // 3. Any other store ends the lease. It teaches the pattern if its process has missed the key.
 //
 // These are the two uses of leases in Nishtala et al., "Scaling Memcache at Facebook", NSDI 2013,
@@ -14,26 +14,6 @@ public import Primitives
 
 /// The keys of one shard that plain reads have missed, and the connections that may fill them.
 public struct MissLeases: Sendable {
-    /// The kind of a store, as far as it matters for fills.
-    enum Store: Equatable {
-        case set
-        /// An `add`; a small value may be a lock or a marker, which must never vanish.
-        case add(isSmall: Bool)
-        /// A write that depends on the item or on a token.
-        case other
-    }
-
-    /// The consequence of a store.
-    enum Verdict: Equatable {
-        case kept
-        /// The item must be removed.
-        case overtaken
-        /// The item is a fill that took this long, and too long for its other readers to wait.
-        case slow(Interval)
-    }
-
-    /// The size of the largest value that counts as a lock or a marker.
-    static let markerBytes = 64
     /// The number of keys that a node remembers, and of further connections that have missed them.
     public static let nodeCapacity = 8_192
     /// The time for which a lease of a filled pattern, and one with several readers or after a
@@ -44,12 +24,14 @@ public struct MissLeases: Sendable {
 
     /// The node's patterns.
     public let patterns: FillPatterns
-    private var keys: RecentTable<MissedKey>
-    /// The misses that hold no lease, keyed by their key and connection.
+    var keys: RecentTable<MissedKey>
+    /// The misses that hold no lease, keyed by their key and connection, and the last write of a
+    /// missed key by each process.
     private var misses: RecentTable<Miss>
-    private var flushes = RecentFlushes()
-    /// The number of flushes, and of deletes of missed keys.
-    private var step: UInt32 = 0
+    private(set) var flushes = RecentFlushes()
+    var awaited = AwaitedLeases()
+    /// The number of flushes, and of deletes and stores of missed keys.
+    var step: UInt32 = 0
     /// The last lease with waiters that has ended, until the caller takes it.
     var ending: FillLeases.Ending?
     /// The last pattern that other owners should learn, until the caller takes it.
@@ -95,6 +77,7 @@ public struct MissLeases: Sendable {
     ) -> FillAdvice? {
         let (caller, now) = (miss.caller, miss.time)
         let isFilled = pattern != nil || caller.isRuled
+        awaited.chargeOverdue(to: patterns, at: now)
         guard let place else {
             keys.insert(MissedKey(miss), for: hash.value, until: now + Self.leaseMemory)
             statistics.granted &+= 1
@@ -111,7 +94,7 @@ public struct MissLeases: Sendable {
         }
         if record.state == .ranOut, !record.isUnfilled {
             record.isUnfilled = true
-            patterns.noteUnfilled(key, wasAwaited: record.events.isAwaited)
+            patterns.noteUnfilled(FillPatterns.Names(of: key), wasAwaited: false)
         }
         var mayWait = false
         if record.state == .ended {
@@ -126,7 +109,10 @@ public struct MissLeases: Sendable {
         }
         let isAdvised = isFilled && (mayWait || record.isHeld(by: caller))
         let advice = isAdvised ? Self.advice(record, hash, pattern, to: miss) : nil
-        if advice?.isHolder == false { record.events.isAwaited = true }
+        if let advice, !advice.isHolder, !record.events.isAwaited {
+            record.events.isAwaited = true
+            if !caller.isRuled { awaited.add(key, hash, overdue: now + advice.overdue) }
+        }
         keys[place] = record
         let isPopular =
             record.state == .running && (record.events.isContended || record.deletion != nil)
@@ -184,14 +170,27 @@ public struct MissLeases: Sendable {
         _ = takeMiss(of: hash, by: caller)
     }
 
-    private mutating func takeMiss(of hash: KeyHash, by caller: Caller) -> Miss? {
+    mutating func takeMiss(of hash: KeyHash, by caller: Caller) -> Miss? {
         misses.place(of: Self.name(of: hash, caller)).map { misses.remove(at: $0) }
+    }
+
+    /// Records a delete, or a store that follows no miss of its connection, at the current step.
+    mutating func noteWrite(of hash: KeyHash, by caller: Caller, at now: Instant) {
+        let write = Miss(caller: caller.wholeProcess, time: now, step: step, boundEpoch: 0)
+        remember(write, of: hash)
+    }
+
+    /// Returns true if a miss's process has written the key since, so that it is not just filling.
+    func hasWritten(_ hash: KeyHash, since miss: Miss) -> Bool {
+        let place = misses.place(of: Self.name(of: hash, miss.caller.wholeProcess))
+        return place.map { miss.precedes(misses[$0].step) } ?? false
     }
 
     // MARK: Ending leases
 
     /// Ends a lease, and keeps its holder's miss unless the holder has stored.
-    private mutating func end(_ record: inout MissedKey, _ hash: KeyHash, keepsMiss: Bool = true) {
+    mutating func end(_ record: inout MissedKey, _ hash: KeyHash, keepsMiss: Bool = true) {
+        awaited.remove(hash)
         if keepsMiss, record.state != .ended { remember(record.miss, of: hash) }
         record.state = .ended
         wake(&record, hash)
@@ -203,7 +202,7 @@ public struct MissLeases: Sendable {
     }
 
     /// Ends a lease whose holder has not stored.
-    private mutating func abandon(
+    mutating func abandon(
         _ record: inout MissedKey, _ hash: KeyHash, isTimeout: Bool, for caller: Caller
     ) {
         record.abandoned = min(record.abandoned + 1, 7)
@@ -245,12 +244,14 @@ public struct MissLeases: Sendable {
     /// Records a delete, which ends the lease whoever has sent it.
     ///
     /// A later reader must not wait for a value that was computed before the delete.
-    mutating func noteDelete(_ hash: KeyHash, by caller: Caller, at now: Moment) {
+    mutating func noteDelete(_ hash: KeyHash, by caller: Caller, at now: Instant) {
         guard let place = keys.place(of: hash.value), case var record = keys[place] else { return }
+        awaited.chargeOverdue(to: patterns, at: now)
         step &+= 1
-        record.deletion = (step, caller.process, UInt32(truncatingIfNeeded: now.notBefore.epoch))
+        record.deletion = (step, caller.process)
+        noteWrite(of: hash, by: caller, at: now)
         if record.state == .running { record.overtaken = min(record.overtaken + 1, 7) }
-        if record.state != .ended { keys.keep(place, until: now.instant + Self.keyMemory) }
+        if record.state != .ended { keys.keep(place, until: now + Self.keyMemory) }
         end(&record, hash)
         keys[place] = record
     }
@@ -273,98 +274,5 @@ public struct MissLeases: Sendable {
         guard !keys.isUnused else { return }
         step &+= 1
         flushes.append(event, step: step)
-    }
-
-    // MARK: Stores
-
-    /// Records that a connection's `add` has found an item, which ends its own fill.
-    mutating func noteRefusedAdd(_ hash: KeyHash, by caller: Caller) {
-        guard let place = keys.place(of: hash.value), case var record = keys[place] else { return }
-        guard record.isHeld(by: caller) else { return _ = takeMiss(of: hash, by: caller) }
-        end(&record, hash, keepsMiss: false)
-        keys[place] = record
-    }
-
-    /// Records a store that has succeeded; `isPresent` is false if it has left no item.
-    mutating func noteStore(
-        _ store: Store, _ key: RawSpan, _ hash: KeyHash, by caller: Caller, isPresent: Bool,
-        at now: Moment
-    ) -> Verdict {
-        guard let place = keys.place(of: hash.value), case var record = keys[place] else {
-            return .kept
-        }
-        defer { keys[place] = record }
-        let (isHolder, pattern) = (record.isHeld(by: caller), patterns.filled(key))
-        let own = isHolder ? record.miss : takeMiss(of: hash, by: caller)
-        let mayFill = store != .other && caller.takesPart && isPresent
-        if mayFill, let own, isOvertaken(own, store, key, record, pattern, at: now) {
-            learn(key, now.instant - own.time)
-            if isHolder { end(&record, hash, keepsMiss: false) }
-            statistics.overtaken &+= 1
-            return .overtaken
-        }
-        guard isPresent else {
-            if record.state == .running { abandon(&record, hash, isTimeout: false, for: caller) }
-            return .kept
-        }
-        // A pool may store through another connection than the one that has missed.
-        let isPooled = record.state == .running && record.miss.caller.process == caller.process
-        let time = (own ?? (isPooled ? record.miss : nil)).map { now.instant - $0.time }
-        let isFill = mayFill && time.map { $0 <= FillPatterns.longestFill } == true
-        if let time, isFill { learn(key, time, from: record, pattern, by: caller, at: now.instant) }
-        end(&record, hash, keepsMiss: !isHolder)
-        (record.overtaken, record.abandoned, record.isUnfilled) = (0, 0, false)
-        record.adder = store == .set || store == .other ? 0 : caller.process
-        guard record.events.isContended else {
-            if record.deletion == nil { keys.keep(place, until: now.instant) }
-            return .kept
-        }
-        guard let time, isFill, store == .set, time > FillAdvice.usualWait else { return .kept }
-        return .slow(max(time, .milliseconds(Int64(pattern?.usual ?? 0))))
-    }
-
-    private func isOvertaken(
-        _ miss: Miss, _ store: Store, _ key: RawSpan, _ record: MissedKey,
-        _ pattern: FillPatterns.Record?, at now: Moment
-    ) -> Bool {
-        guard pattern != nil || miss.caller.isRuled, store != .add(isSmall: true),
-            now.instant - miss.time < MissedKey.window(pattern), !flushes.excuse(miss)
-        else { return false }
-        var miss = miss
-        if let deletion = record.deletion, miss.precedes(deletion.step) {
-            // A process that deletes what it has added releases a lock, whatever the value's size.
-            let isRelease = store != .set && record.adder != 0 && deletion.process == record.adder
-            if deletion.process != miss.caller.process && !isRelease { return true }
-            // Only a flush after this delete can still overtake the fill.
-            (miss.step, miss.boundEpoch) = (
-                deletion.step, max(miss.boundEpoch, deletion.boundEpoch)
-            )
-        }
-        return now.notBefore.epoch > miss.boundEpoch || flushes.cover(key, after: miss)
-    }
-
-    /// Teaches a key's pattern by a fill that is kept, and by the waits for it.
-    private mutating func learn(
-        _ key: RawSpan, _ time: Interval, from record: MissedKey, _ pattern: FillPatterns.Record?,
-        by caller: Caller, at now: Instant
-    ) {
-        guard let pattern, record.state == .running, record.events.isAwaited, !caller.isRuled else {
-            return learn(key, time)
-        }
-        let overdue = record.overdue(pattern, for: caller)
-        let isQuick = .milliseconds(Int64(pattern.usual)) < FillAdvice.usualWait
-        if record.events.siblings == 1, !pattern.isReread, isQuick,
-            now >= min(overdue, record.began + FillAdvice.usualWait)
-        {
-            patterns.noteReread(key)
-        } else if now >= overdue, record.miss.caller.process != caller.process {
-            patterns.noteUnfilled(key, wasAwaited: true)
-        } else {
-            learn(key, time)
-        }
-    }
-
-    private mutating func learn(_ key: RawSpan, _ time: Interval) {
-        news = patterns.noteFill(of: key, after: max(.zero, time))
     }
 }

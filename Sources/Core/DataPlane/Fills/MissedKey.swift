@@ -9,12 +9,12 @@ internal import Primitives
 struct Miss: Sendable {
     var caller: Caller
     var time: Instant
-    /// The shard's count of deletes and flushes at that time.
+    /// The shard's count of deletes, stores and flushes at that time.
     var step: UInt32
     /// The epoch of the key's lowest valid version, which a cluster's `flush_all` raises.
     var boundEpoch: UInt32
 
-    /// Returns true if the delete or flush with this step came after the miss.
+    /// Returns true if the event with this step came after the miss.
     func precedes(_ other: UInt32) -> Bool { Int32(bitPattern: other &- step) > 0 }
 }
 
@@ -22,7 +22,7 @@ struct Miss: Sendable {
 struct MissedKey: Sendable {
     enum State: UInt8 { case running, ended, ranOut }
 
-    /// What has happened during the latest lease.
+    /// The events of the latest lease.
     struct Events {
         /// True if another connection has missed the key.
         var isContended = false
@@ -47,8 +47,10 @@ struct MissedKey: Sendable {
     var loops: UInt64 = 0
     /// The link over which the holder has asked, or 0.
     var link: UInt64 = 0
-    /// The step and the process of the key's last delete, and the key's bound at that time.
-    var deletion: (step: UInt32, process: UInt32, boundEpoch: UInt32)?
+    /// The step and the process of the key's last delete.
+    var deletion: (step: UInt32, process: UInt32)?
+    /// The step of the key's last store that was kept.
+    var storeStep: UInt32?
     /// The process whose `add` has last stored the key, or 0.
     var adder: UInt32 = 0
     var state = State.running
@@ -85,9 +87,10 @@ struct MissedKey: Sendable {
 
     /// Returns the time from which the fill is not worth a wait.
     func overdue(_ pattern: FillPatterns.Record?, for caller: Caller) -> Instant {
-        caller.isRuled
-            ? end(pattern, for: caller)
-            : began + .milliseconds(3 * Int64(pattern?.longest ?? 0)) + Self.slack
+        guard !caller.isRuled else { return end(pattern, for: caller) }
+        let usual = Interval.milliseconds(Int64(pattern?.usual ?? 0))
+        let longest = Interval.milliseconds(Int64(pattern?.longest ?? 0))
+        return began + min(longest * 3 + Self.slack, usual + FillAdvice.usualWait)
     }
 
     /// Returns true if the key counts as unfilled now that its lease is abandoned.

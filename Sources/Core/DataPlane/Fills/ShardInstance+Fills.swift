@@ -59,11 +59,11 @@ extension ShardInstance {
         }
         defer { fills.collectEvents() }
         if isDelete {
-            if outcome != .exists { fills.misses.noteDelete(hash, by: caller, at: now) }
+            if outcome != .exists { fills.misses.noteDelete(hash, by: caller, at: now.instant) }
         } else if outcome == .stored {
             reviewStore(MissLeases.Store(command), key, hash, by: caller, at: now)
         } else if outcome == .notStored, case .add = MissLeases.Store(command) {
-            fills.misses.noteRefusedAdd(hash, by: caller)
+            fills.misses.noteRefusedAdd(key, hash, by: caller, at: now.instant)
         }
     }
 

@@ -363,7 +363,7 @@ extension Forwarder {
 }
 
 extension RequestParser {
-    /// Returns the first key of a text that an owner has returned, if it still is the request's read.
+    /// Returns the first key of a text that an owner has returned, if it is the request's read.
     fileprivate func key(ofReturned text: [UInt8], for request: PendingRequest) -> [UInt8]? {
         var (command, end) = (Command(verb: .version, lineCount: 0), 0)
         for _ in 0..<request.readCount {

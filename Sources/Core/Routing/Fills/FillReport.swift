@@ -1,6 +1,6 @@
 // The end of a reply frame, in which an owner advises about the keys that the request has missed.
 //
-//     reply │ request, if a read may wait │ 16 bytes for each advice │ request's size │ advice count
+//     reply │ request, if a read may wait │ 16 bytes per advice │ request's size │ advice count
 //
 // The request is returned because its sender keeps no text of a read.
 internal import DataPlane

@@ -4,8 +4,17 @@ public import Primitives
 
 /// The rules of `--fill-wait`, and the limits that an event loop has learned from its clients.
 struct FillWaits: Sendable {
-    /// The time for which a hang-up shortens its account's waits.
+    /// The limit that the hang-ups of an account's clients have set.
+    private struct Limit {
+        let wait: Interval
+        /// The times of the first hang-up, and of the limit's end.
+        let since: Instant, until: Instant
+    }
+
+    /// The time for which a timeout shortens its account's waits.
     static let memory = Interval.seconds(600)
+    /// The same time for a first hang-up, whose client may just have been stopped.
+    static let trial = Interval.seconds(10)
     /// The most accounts with a shortened wait.
     static let accountLimit = 256
     /// The shortest wait after which a hang-up counts as a timeout.
@@ -15,7 +24,7 @@ struct FillWaits: Sendable {
 
     /// The wait for each prefix that has a rule, the longest prefix first.
     private var rules: [(prefix: [UInt8], wait: Interval)] = []
-    private var limits: [UInt64: (wait: Interval, until: Instant)] = [:]
+    private var limits: [UInt64: Limit] = [:]
 
     /// True if any prefix has a rule.
     private(set) var hasRules = false
@@ -53,10 +62,21 @@ struct FillWaits: Sendable {
     }
 
     /// Shortens the waits of an account whose client has hung up after waiting this long.
+    ///
+    /// Only a later hang-up after about the same time shows that the client has a timeout.
     mutating func noteTimeout(of account: UInt64, after time: Interval, at now: Instant) {
-        limits = limits.filter { now < $0.value.until }
+        limits = limits.filter { now < max($0.value.until, $0.value.since + Self.memory) }
         guard limits.count < Self.accountLimit || limits[account] != nil else { return }
-        limits[account] = (min(time * 3 / 4, limits[account]?.wait ?? time), now + Self.memory)
+        let wait = time * 3 / 4
+        if let known = limits[account], wait * 3 / 4 <= known.wait, known.wait * 3 / 4 <= wait {
+            // A process that is stopped closes all its connections together.
+            let isRepeated = now - known.since > FillAdvice.usualWait
+            limits[account] = Limit(
+                wait: min(wait, known.wait), since: known.since,
+                until: max(known.until, isRepeated ? now + Self.memory : now))
+        } else if limits[account].map({ $0.until <= now || wait < $0.wait }) ?? true {
+            limits[account] = Limit(wait: wait, since: now, until: now + Self.trial)
+        }
     }
 }
 

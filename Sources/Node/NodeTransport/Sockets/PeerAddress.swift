@@ -77,14 +77,20 @@ package struct PeerAddress: Sendable {
         }
     }
 
-    /// A hash of the IP address that is the same on every node.
-    package var hostHash: UInt64 {
-        // An IPv4 client of an IPv6 listener has the address `::ffff:1.2.3.4`.
+    /// The address, in which `::ffff:1.2.3.4` is the same as `1.2.3.4`.
+    private var unmapped: (UInt64, UInt64) {
         let isMapped =
             family == .ipv6 && words.0 == 0 && UInt32(truncatingIfNeeded: words.1) == 0xFFFF_0000
-        return withUnsafeBytes(of: isMapped ? (words.1 >> 32, 0) : words) {
-            KeyHash(of: $0.bytes).value
-        }
+        return isMapped ? (words.1 >> 32, 0) : words
+    }
+
+    /// A hash of the IP address that is the same on every node.
+    package var hostHash: UInt64 { withUnsafeBytes(of: unmapped) { KeyHash(of: $0.bytes).value } }
+
+    /// True for `::1` and the addresses that begin with 127.
+    package var isLoopback: Bool {
+        let (first, second) = unmapped
+        return (first, second) == (0, 1 << 56) || second == 0 && first & ~0xFFFF_FF00 == 127
     }
 
     /// Returns the host for a numeric IP address, or nil if `text` is not one.

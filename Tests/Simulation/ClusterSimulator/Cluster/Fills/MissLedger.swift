@@ -1,7 +1,7 @@
 // Decides from a shard's history whether a store must be dropped, may be dropped, or must be kept.
 //
 // The ledger knows nothing about leases. It keeps every connection's last miss of every key, and
-// all deletes and flushes in the order in which the shard has seen them.
+// all deletes, stores and flushes in the order in which the shard has seen them.
 
 import DataPlane
 import Primitives
@@ -12,8 +12,8 @@ struct MissLedger {
     static let markerBytes = 64
     /// The time after a miss for which the manual promises to drop an overtaken fill.
     private static let window = Interval.seconds(2)
-    /// A number of events that a shard is certain to remember.
-    private static let rememberedEvents = 200
+    /// A number of flushes that a shard is certain to remember.
+    private static let rememberedFlushes = 200
 
     /// The state of a key's shard just before a command.
     struct Conditions {
@@ -37,7 +37,9 @@ struct MissLedger {
         /// A delete by a process, or by 0 if the owner is not told which.
         ///
         /// It is not certain if it is conditional, or only stands in for another write.
-        case delete(key: Int, process: UInt32, bound: UInt64, isCertain: Bool)
+        case delete(key: Int, process: UInt32, isCertain: Bool)
+        /// A store by a process; it is certain if it is a `set` or `add` that has left an item.
+        case store(key: Int, process: UInt32, isCertain: Bool)
         /// A flush of these keys has reached the shard.
         case flush(keys: [Int])
         /// The shard's node has heard that a process has sent a flush.
@@ -102,29 +104,33 @@ struct MissLedger {
             return .kept
         }
         var (isDeleted, isFlushed) = (false, now.bound > miss.conditions.bound)
-        var (hasDeleted, hasFlushed) = (false, false)
-        // The fate that the last delete or flush requires, and the highest bound until then.
-        var (last, lastBound) = (Fate.either, miss.conditions.bound)
+        var (hasFlushed, mayBeExcused, flushes) = (false, false, 0)
+        // The fate that the last delete requires.
+        var last: Fate?
         for event in events[miss.position...] {
             switch event {
-            case .delete(key, let process, let bound, let isCertain):
-                let isOwn = process == caller.process
-                (isDeleted, hasDeleted) = (isDeleted || !isOwn, hasDeleted || isOwn)
+            case .delete(key, caller.process, isCertain: true): return .spared
+            case .store(key, _, isCertain: true) where isAdd: return .kept
+            case .delete(key, caller.process, _): mayBeExcused = true
+            case .store(key, let process, _):
+                mayBeExcused = mayBeExcused || isAdd || process == caller.process
+            case .delete(key, let process, let isCertain):
                 let isRelease = isAdd && adders[key] == process
-                last = isCertain && !isOwn && !isRelease ? .dropped(isByFlush: false) : .either
-                lastBound = max(lastBound, bound)
-            case .flush(let keys) where keys.contains(key):
-                (isFlushed, last) = (true, .dropped(isByFlush: true))
-            case .flushSent(caller.process): hasFlushed = true
+                isDeleted = true
+                last =
+                    isCertain && process != 0 && !isRelease ? .dropped(isByFlush: false) : .either
+            case .flush(let keys):
+                (isFlushed, flushes) = (isFlushed || keys.contains(key), flushes + 1)
+            case .flushSent(let process):
+                (hasFlushed, flushes) = (hasFlushed || process == caller.process, flushes + 1)
             default: break
             }
         }
-        guard isDeleted || isFlushed && !hasFlushed else { return hasDeleted ? .spared : .kept }
-        guard miss.isProtected, now.isFilled, !hasFlushed,
-            now.time - miss.conditions.time < Self.window,
-            events.count - miss.position < Self.rememberedEvents
+        guard isDeleted || isFlushed && !hasFlushed else { return .kept }
+        guard miss.isProtected, now.isFilled, !hasFlushed, !mayBeExcused,
+            now.time - miss.conditions.time < Self.window, flushes < Self.rememberedFlushes
         else { return .either }
-        return now.bound > lastBound ? .dropped(isByFlush: true) : last
+        return last ?? .dropped(isByFlush: true)
     }
 }
 

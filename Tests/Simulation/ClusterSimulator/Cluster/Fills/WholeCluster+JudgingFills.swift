@@ -46,20 +46,19 @@ extension WholeCluster {
             if caller != .nobody { shard.misses.missed(key, by: caller, execution.conditions) }
         } else if operation.isOwed || operation.deletes && operation.kind != .expire {
             let isCertain = operation.kind == .delete || operation.kind == .metaDelete
-            shard.misses.append(
-                .delete(
-                    key: key, process: caller.process, bound: execution.conditions.bound,
-                    isCertain: isCertain))
+            shard.misses.append(.delete(key: key, process: caller.process, isCertain: isCertain))
         } else if [.set, .metaSet, .add].contains(operation.kind), execution.outcome == .stored,
             !execution.conditions.isBehind
         {
             try judgeStore(execution, of: operation, by: caller, loop)
             shard.misses.forget(key, of: caller)
-            if operation.kind == .add, execution.after != nil {
-                shard.misses.adders[key] = caller.process
-            }
+            guard execution.after != nil else { return }
+            shard.misses.append(.store(key: key, process: caller.process, isCertain: true))
+            if operation.kind == .add { shard.misses.adders[key] = caller.process }
         } else {
             shard.misses.doubt(key, of: caller)
+            guard execution.outcome ?? .stored == .stored else { return }
+            shard.misses.append(.store(key: key, process: caller.process, isCertain: false))
         }
     }
 
