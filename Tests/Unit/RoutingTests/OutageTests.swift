@@ -444,6 +444,8 @@ import Testing
         ("gat 60 KEY", "VALUE KEY 0 1\r\n1\r\nEND", "SERVER_ERROR outcome unknown"),
         ("incr KEY 1", "2", "SERVER_ERROR outcome unknown"), ("touch KEY 60", "TOUCHED", "TOUCHED"),
         ("incr KEY 1 noreply", "", ""),
+        ("append KEY 0 0 1\r\ny", "STORED", "SERVER_ERROR outcome unknown"),
+        ("cas KEY 0 0 1 7\r\ny", "STORED", "SERVER_ERROR outcome unknown"),
     ])
     func noReplyShowsTheValueFromBeforeALostWrite(command: String, owners: String, clients: String)
         throws

@@ -124,11 +124,11 @@ struct PendingRequest: Sendable {
     /// The number of values that the reply may contain.
     var readKeys: Int { verb.mayReturnValue ? Int(max(readCount, keyCount)) : 0 }
 
-    /// True if the reply contains the key's value, or a number that is computed from it.
-    var showsValue: Bool {
+    /// True if the reply contains the key's value, or says that the command has worked on it.
+    var usesValue: Bool {
         switch verb {
         case .gat, .gats, .metaGet, .metaArithmetic: true
-        case .incr, .decr: failure != .close
+        case .incr, .decr, .append, .prepend, .cas: failure != .close
         default: !failure.isOfChange
         }
     }

@@ -48,7 +48,7 @@ extension Responder {
     private mutating func hasOvertaken(_ request: PendingRequest, isSoft: Bool) -> Bool {
         func isOvertaken(_ retry: ParkedCommand) -> Bool { request.follows(retry.request) }
         // A write that got no reply may not have run, and its key is not deleted yet.
-        if !isSoft, request.showsValue, waits.parked[.lateAnswer].contains(where: isOvertaken) {
+        if !isSoft, request.usesValue, waits.parked[.lateAnswer].contains(where: isOvertaken) {
             return true
         }
         guard waits.parked[.owner].contains(where: isOvertaken) else { return false }
