@@ -235,6 +235,15 @@ import Testing
         #expect(harness.shard.fills.statistics.overtaken == (isKept ? 0 : 2))
     }
 
+    @Test func aDeleteOvertakesAWholeCrowd() {
+        teach()
+        let crowd = (10..<210).map { Self.client($0) }
+        for caller in crowd { miss("page:1", caller) }
+        send("delete page:1", editor)
+        for caller in crowd { store("page:1", caller) }
+        #expect(harness.shard.fills.statistics.overtaken == crowd.count)
+    }
+
     @Test func anOvertakenFillRemovesTheItemAndEndsNoLease() {
         teach()
         miss("page:1", ann)

@@ -24,10 +24,12 @@ public struct MissLeases: Sendable {
 
     /// The node's patterns.
     public let patterns: FillPatterns
-    var keys: RecentTable<MissedKey>
+    var keys: RecentTable<4, MissedKey>
     /// The misses that hold no lease, keyed by their key and connection, and the last write of a
     /// missed key by each process.
-    private var misses: RecentTable<Miss>
+    ///
+    /// The sets are large, because all readers of one key are here at the same time.
+    private var misses: RecentTable<16, Miss>
     private(set) var flushes = RecentFlushes()
     var awaited = AwaitedLeases()
     /// The number of flushes, and of deletes and stores of missed keys.

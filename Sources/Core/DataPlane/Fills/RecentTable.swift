@@ -3,16 +3,14 @@ internal import Primitives
 
 /// A set-associative table of records, keyed by hashes, that is allocated on first use.
 ///
-/// Each record names the time until which it is wanted. A new record replaces the one of its set
-/// with the earliest such time, so a flood of short-lived records leaves the others in place.
-struct RecentTable<Record: Sendable>: Sendable {
+/// Each record names the time until which it is wanted. A new record replaces the one among the
+/// `ways` of its set with the earliest such time, so a flood of short-lived records spares others.
+struct RecentTable<let ways: Int, Record: Sendable>: Sendable {
     private struct Slot {
         var hash: UInt64 = 0
         var wantedUntil = Instant.distantPast
         var record: Record
     }
-
-    private static var ways: Int { 4 }
 
     /// The number of records, which is a power of two.
     let capacity: Int
@@ -20,7 +18,7 @@ struct RecentTable<Record: Sendable>: Sendable {
 
     init(capacity: Int) {
         precondition(
-            capacity >= Self.ways && capacity.nonzeroBitCount == 1, "\(capacity) is no capacity")
+            capacity >= ways && capacity.nonzeroBitCount == 1, "\(capacity) is no capacity")
         self.capacity = capacity
     }
 
@@ -31,7 +29,7 @@ struct RecentTable<Record: Sendable>: Sendable {
 
     @inline(__always)
     private func first(of hash: UInt64) -> Int {
-        Int(truncatingIfNeeded: hash &>> 32) & (capacity &- Self.ways)
+        Int(truncatingIfNeeded: hash &>> 32) & (capacity &- ways)
     }
 
     /// Returns the place of a hash's record, or nil if there is none.
@@ -40,7 +38,7 @@ struct RecentTable<Record: Sendable>: Sendable {
         guard !slots.isEmpty else { return nil }
         let first = first(of: hash)
         return slots.withUnsafeBufferPointer { slots in
-            for way in 0..<Self.ways where slots[first &+ way].hash == hash { return first &+ way }
+            for way in 0..<ways where slots[first &+ way].hash == hash { return first &+ way }
             return nil
         }
     }
@@ -52,7 +50,7 @@ struct RecentTable<Record: Sendable>: Sendable {
         let first = first(of: hash)
         slots.withUnsafeMutableBufferPointer { slots in
             var place = first
-            for way in 1..<Self.ways
+            for way in 1..<ways
             where slots[first &+ way].wantedUntil < slots[place].wantedUntil {
                 place = first &+ way
             }
