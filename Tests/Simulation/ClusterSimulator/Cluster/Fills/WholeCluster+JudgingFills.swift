@@ -35,7 +35,9 @@ extension WholeCluster {
         _ loop: ClusterLoop
     ) throws(Finding) {
         let (key, shard) = (operation.key, loop.shard(of: hashes[operation.key]))
-        let caller = frame?.namesCaller == false ? .nobody : operation.caller
+        // A node that has just started may still have a table that backs the key up.
+        let isNamed = frame.map { $0.namesCaller && !operation.isBackedUp } ?? true
+        let caller = isNamed ? operation.caller : .nobody
         if operation.isPlainRead {
             if (frame?.header.caller ?? execution.caller).isRepeat {
                 world.coverage.add(frame == nil ? .readsAskedAgainHere : .readsAskedAgainElsewhere)
