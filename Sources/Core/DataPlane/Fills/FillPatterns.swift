@@ -14,7 +14,7 @@ internal import Primitives
 public final class FillPatterns: Sendable {
     /// The record of one pattern or family.
     struct Record: Equatable {
-        /// Fills raise the credit, and waits in vain lower it. Readers wait while it is positive.
+        /// Readers wait while this is positive; fills raise it, and waits in vain lower it.
         var credit: Int
         /// True once one of the pattern's own keys has been filled.
         var hasFill = false
