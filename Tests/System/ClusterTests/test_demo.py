@@ -63,7 +63,8 @@ def test_it_stays_for_a_person_and_keeps_what_they_type_from_the_shell() -> None
             story, _, rest = (said + read_until(terminal, b"the end")).partition(b"left: ")
             assert rest.startswith(b"<>")
             summary = story.partition(b"The demo has shown:")[2].strip().splitlines()
-            assert len(summary) == 6 and all(line.startswith(b"- ") and b"NOT" not in line for line in summary)
+            assert any(b"queries for an expired key" in line for line in summary)
+            assert len(summary) == 7 and all(line.startswith(b"- ") and b"NOT" not in line for line in summary)
             assert len(story.splitlines()) <= 48, "it fits two screens"
         finally:
             # Hangs up, which ends what still runs.

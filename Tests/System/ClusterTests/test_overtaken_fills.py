@@ -258,8 +258,8 @@ class TestNearNodes:
             yield site
 
     @repeated_if_slow
-    def test_the_same_process_id_on_another_machine_overtakes(self, site: Site) -> None:
-        assert value_after_race(site, site.learned_key(), site.connect(1)) is None
+    def test_a_process_is_the_same_at_two_near_nodes_of_its_machine(self, site: Site) -> None:
+        assert value_after_race(site, site.learned_key(), site.connect(1)) == OLD
 
     @repeated_if_slow
     def test_backed_up_keys_take_no_part(self, site: Site) -> None:
