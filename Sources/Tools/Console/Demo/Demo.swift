@@ -97,10 +97,9 @@ public struct Demo {
         guard let later = result.fillsPerExpiry.map({ decimal($0, places: 1) }) else {
             return "The key of \(settings.clients) clients did NOT expire in time."
         }
-        var table = Table(["WHEN", ">QUERIES"])
-        table.append(["at the first miss, from which Kiln learns", "\(result.firstFills)"])
-        table.append(["at each expiry", later])
-        try Terminal.write(table.text(styled: Terminal.isStyled))
+        try Terminal.write(
+            "  \(result.firstFills) queries at the first miss, from which Kiln learns, and"
+                + " \(later) at each expiry\n")
         return "\(settings.clients) clients with plain get and set made \(later) queries for an"
             + " expired key."
     }
