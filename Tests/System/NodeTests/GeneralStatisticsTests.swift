@@ -18,7 +18,8 @@ import Testing
         kiln_pending_bytes kiln_buffer_bytes kiln_merges
         kiln_compactions kiln_segments_expired kiln_chain_evictions kiln_protocol_errors
         kiln_blocked_connections kiln_turns kiln_keys kiln_lock_free_reads kiln_longest_turn_us
-        index_growth_pause_max_us
+        index_growth_pause_max_us kiln_fill_leases kiln_fill_waits kiln_fill_waits_unfilled
+        kiln_fill_refreshes kiln_fills_overtaken
         """.split { $0 == " " || $0 == "\n" }.map(String.init)
 
     @Test("stats has memcached's names, in memcached's order and with its types")
