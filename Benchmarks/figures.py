@@ -19,7 +19,7 @@ PAGES = {
     "pages": "Benchmarks/Scenarios/pages.py",
     "recommended": "Benchmarks/Scenarios/recommended.py",
     "throughput": "Benchmarks/Scenarios/throughput.py",
-    "pool": "Benchmarks/Scenarios/pool.py --rounds 5 --seconds 2",
+    "pool": "Benchmarks/Scenarios/pool.py --pairs 5 --rounds 5 --seconds 2",
     "side_by_side": "Benchmarks/Peers/side_by_side.py --rounds 5 --seconds 1",
     "large_values": "Benchmarks/Peers/large_values.py --pairs 3 --seconds 0.5",
     "near_share": "Benchmarks/Scenarios/near_share.py",

@@ -1,0 +1,1 @@
+"""Hot keys of every kind behind near nodes, for Scenarios/pool.py."""
