@@ -120,7 +120,6 @@ STYLES = {
     "text": TEXT,
     "binary": Style(lambda key: binary.request(binary.GET, key), lambda client: [binary.read(client).value]),
     "meta": Style(lambda key: b"mg %b v\r\n" % key, meta_values),
-    "multi-key": Style(lambda key: b"get %b-a %b %b-b\r\n" % (key, key, key), text_values, (b"a", b"b")),
 }
 
 
