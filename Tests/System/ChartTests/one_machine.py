@@ -21,8 +21,8 @@ class Kubernetes:
     def __init__(self, image, folder):
         self.image, self.folder = image, folder
         self.helm = Helm(folder)
-        #: The values under those of each upgrade; `connect` needs the balanced service.
-        self.common_values = {"balancedService": True}
+        #: The values under those of each upgrade; `connect` needs the balanced service, and does not log in.
+        self.common_values = {"balancedService": True, "auth": {"generate": False}}
         self.objects = {}
         self.pods = {}
         #: The number of pods that were stopped or killed.

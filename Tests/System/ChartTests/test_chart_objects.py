@@ -38,6 +38,7 @@ EVERYTHING = {
 }
 BARE = {
     "replicas": 1,
+    "auth": {"generate": False},
     "persistence": {"enabled": False},
     "networkPolicy": {"enabled": False},
     "clusterKey": {"existingSecret": "key"},
@@ -71,11 +72,23 @@ def test_the_chart_passes_lint_and_the_schemas_and_sets_only_real_options(helm, 
 
 
 def test_the_cluster_key_is_generated_once(helm):
-    first, second = (find(helm.render({}), "Secret") for _ in range(2))
+    first, second = (find(helm.render({}), "Secret", "kiln-cluster-key") for _ in range(2))
     assert first["data"] != second["data"]
     assert len(base64.b64decode(base64.b64decode(first["data"]["cluster.key"]))) == 32
     helm.secrets = {"kiln-cluster-key": first}
-    assert find(helm.render({"image": "kiln:next"}), "Secret") == first
+    assert find(helm.render({"image": "kiln:next"}), "Secret", "kiln-cluster-key") == first
+
+
+def test_a_new_release_gets_a_login_and_an_installed_one_keeps_what_it_has(helm: Helm) -> None:
+    def is_open(values: dict[str, object]) -> bool:
+        return "KILN_INSECURE" in variables(find(helm.render(values), "StatefulSet"))
+
+    first, second = (find(helm.render({}), "Secret", "kiln-login") for _ in range(2))
+    assert first["data"] != second["data"] and not is_open({}) and is_open({"auth": {"generate": False}})
+    helm.stateful_sets["kiln"] = find(helm.render({}), "StatefulSet")
+    assert is_open({}) and not is_open({"auth": {"generate": True}})
+    helm.secrets = {"kiln-login": first}
+    assert find(helm.render({}), "Secret", "kiln-login") == first and not is_open({})
 
 
 def test_only_a_release_that_asks_for_the_balanced_service_or_has_it_gets_one(helm):
@@ -190,7 +203,7 @@ def test_a_second_patch_leaves_nothing_of_the_first(helm, others):
     spec = {"containers": [{"name": "web", "image": "web"}]} | ({"initContainers": others} if others else {})
     web = {"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "web"}}
     web["spec"] = {"template": {"spec": spec}}
-    plain = {"sidecar": {"containers": ["web"], "waitForCluster": False}}
+    plain = {"sidecar": {"containers": ["web"], "waitForCluster": False}, "auth": {"generate": False}}
     full = {name: EVERYTHING[name] for name in ("auth", "tls", "settings", "sidecar")}
     first, expected = patched(web, full), patched(web, plain)
     assert "$patch" not in json.dumps([first, expected])
@@ -268,8 +281,8 @@ def test_the_alerts_are_the_tested_ones_for_the_job_of_the_release(helm):
 
 
 def test_naming_the_generated_key_as_existing_does_not_delete_it(helm):
-    values = {"clusterKey": {"existingSecret": "kiln-cluster-key"}}
-    generated = find(helm.render({}), "Secret")
+    values = {"clusterKey": {"existingSecret": "kiln-cluster-key"}, "auth": {"generate": False}}
+    generated = find(helm.render({}), "Secret", "kiln-cluster-key")
     assert generated["metadata"]["annotations"] == {"helm.sh/resource-policy": "keep"}
     helm.secrets = {"kiln-cluster-key": generated}
     assert all(one["kind"] != "Secret" for one in helm.render(values)), "the user's own Secret is not taken over"

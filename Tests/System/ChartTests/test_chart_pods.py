@@ -28,7 +28,7 @@ def eventually(step):
     return wait_until(succeeds, lambda: f"the step succeeds: {errors[-1:]}", DEADLINE_SECONDS)
 
 
-def test_the_default_values_give_a_guarded_cluster_that_grows(kubernetes):
+def test_a_release_without_logins_is_a_guarded_cluster_that_grows(kubernetes):
     kubernetes.upgrade({})
     kubernetes.wait_until_balanced()
     eventually(lambda: "hello" in kubernetes.run(kubernetes.objects["Pod", "kiln-test"]))
@@ -51,6 +51,13 @@ def test_the_default_values_give_a_guarded_cluster_that_grows(kubernetes):
             return read_from_shared_memory(client, region, "banner")
 
         assert eventually(write_and_read) == b"sale"
+
+
+def test_a_new_release_admits_only_its_generated_login(kubernetes) -> None:
+    kubernetes.upgrade({"replicas": 1, "auth": {}})
+    eventually(lambda: "hello" in kubernetes.run(kubernetes.objects["Pod", "kiln-test"]))
+    with eventually(kubernetes.connect) as connection:
+        assert connection.ask_line(b"get kiln:test\r\n").startswith(b"CLIENT_ERROR")
 
 
 def test_logins_tls_zones_a_memory_file_and_flash(kubernetes, authority):
@@ -93,7 +100,7 @@ def test_logins_tls_zones_a_memory_file_and_flash(kubernetes, authority):
 
 @pytest.mark.parametrize("is_secured", [False, True], ids=["defaults", "logins and TLS"])
 def test_a_sidecar_serves_an_application_of_another_user(kubernetes, authority, is_secured):
-    values = {"replicas": 2, "sidecar": {"containers": ["web"]}, "balancedService": None}
+    values = {"replicas": 2, "sidecar": {"containers": ["web"]}, "balancedService": None, "auth": {}}
     if is_secured:
         # The certificate names only the service, although the sidecar connects to each pod.
         certificate, key = authority.sign("service", "DNS:kiln.shop.svc")

@@ -37,8 +37,11 @@ clusterKey:
   # A Secret with the entry cluster.key. Without one, the chart generates a key and keeps it over upgrades.
   existingSecret: ""
 
-# Clients must log in if either of these is set.
 auth:
+  # Without the two values below, true generates the account app, whose password is in the Secret NAME-login, and false
+  # admits clients without a login. By default, a new release gets the account unless it has tls.requireClientCertificates,
+  # and an installed one keeps what it has.
+  generate: null
   # Lines of the accounts file: user:password, or the output of `kiln auth hash`.
   users: []
   # A Secret with the accounts file in the entry users.
@@ -105,7 +108,8 @@ metrics:
   # Labels by which your Prometheus selects them.
   labels: {}
   interval: 15s
-  # Required with logins: a Secret with the entries user and password, for an account with the stats right.
+  # Required with logins: a Secret with the entries user and password, for an account with the stats right,
+  # or else NAME-login.
   loginSecret: ""
 
 # A near node in an application's own pod. It needs no root, no host path and no cluster key.
@@ -113,7 +117,7 @@ sidecar:
   # Names of application containers. The ConfigMap NAME-sidecar gets a patch for `kubectl patch` under each name.
   # A chart that depends on this one can include templates/_sidecar.tpl instead.
   containers: []
-  # Required with logins. The application gets this account's rights and prefix.
+  # Required with your own accounts. The application gets this account's rights and prefix.
   account: ""
   # A Secret in the application's namespace. It needs the entry password for logins, ca.crt for TLS, and client.pem
   # (a certificate and its key) for tls.requireClientCertificates.
@@ -131,8 +135,8 @@ sidecar:
 # A near node on every machine. Pods reach it by mounting hostPath, and log in there with the accounts in auth.
 near:
   enabled: false
-  # Required with logins: the near nodes' own account. An application gets only the rights and keys that both its own
-  # account and this one allow.
+  # Required with your own accounts: the near nodes' account. An application gets only the rights and keys that both its
+  # own account and this one allow, so use `kiln auth hash --all-keys` if the applications have prefixes.
   account: ""
   # A Secret in the release's namespace, with the same entries as sidecar.existingSecret.
   existingSecret: ""

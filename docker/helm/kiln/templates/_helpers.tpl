@@ -29,6 +29,24 @@ true
 {{ .Values.near.hostPath | default (printf "/run/kiln/%s/%s" .Release.Namespace (include "kiln.name" .)) }}
 {{- end -}}
 
+{{/* The Secret with the generated login; empty if there is none. Unless the values say otherwise, an installed release keeps what it has. */}}
+{{- define "kiln.loginSecret" -}}
+{{- $name := printf "%s-login" (include "kiln.name" .) -}}
+{{- if or .Values.auth.users .Values.auth.existingSecret -}}
+{{- else if kindIs "bool" .Values.auth.generate -}}
+{{- if .Values.auth.generate }}{{ $name }}{{ end -}}
+{{- else if lookup "v1" "Secret" .Release.Namespace $name -}}
+{{ $name }}
+{{- else if not (or .Values.tls.requireClientCertificates (lookup "apps/v1" "StatefulSet" .Release.Namespace (include "kiln.name" .))) -}}
+{{ $name }}
+{{- end -}}
+{{- end -}}
+
+{{/* The Secret with a near node's credentials. Takes the root context and the kind (near or sidecar). */}}
+{{- define "kiln.nearSecret" -}}
+{{- (get .root.Values .kind).existingSecret | default (include "kiln.loginSecret" .root) -}}
+{{- end -}}
+
 {{/* The Secret with the accounts; empty if clients do not log in. */}}
 {{- define "kiln.usersSecret" -}}
 {{- if and .Values.auth.users .Values.auth.existingSecret -}}
@@ -36,7 +54,7 @@ true
 {{- else if .Values.auth.users -}}
 {{ include "kiln.name" . }}-users
 {{- else -}}
-{{ .Values.auth.existingSecret }}
+{{ .Values.auth.existingSecret | default (include "kiln.loginSecret" .) }}
 {{- end -}}
 {{- end -}}
 
@@ -81,7 +99,8 @@ true
 {{- define "kiln.nearSettings" -}}
 {{- $values := .root.Values -}}
 {{- $user := get $values .kind -}}
-{{- if and (include "kiln.usersSecret" .root) (not $user.account) -}}
+{{- $account := $user.account | default (include "kiln.loginSecret" .root | empty | ternary "" "app") -}}
+{{- if and (include "kiln.usersSecret" .root) (not $account) -}}
 {{- fail (printf "with logins, a near node needs %s.account, and its password in %s.existingSecret" .kind .kind) -}}
 {{- end -}}
 {{- if and (or $user.account $values.tls.existingSecret) (not $user.existingSecret) -}}
@@ -90,7 +109,7 @@ true
 {{- /* The empty value cancels the image's KILN_LISTEN. */ -}}
 {{- $settings := merge (dict "listen" "") .chart -}}
 {{- with get $values.settings "max-item-size" }}{{ $_ := set $settings "max-item-size" . }}{{ end -}}
-{{- with $user.account -}}
+{{- with $account -}}
 {{- $settings = merge $settings (dict "account" . "password-file" "/run/secrets/kiln/password") -}}
 {{- end -}}
 {{- if $values.tls.existingSecret }}{{ $_ := set $settings "ca-file" "/run/secrets/kiln/ca.crt" }}{{ end -}}

@@ -39,7 +39,7 @@ and mounts the volume kiln-socket at /run/kiln:
     failureThreshold: 6
   volumeMounts:
     - {name: kiln-socket, mountPath: /run/kiln}
-    {{- if $sidecar.existingSecret }}
+    {{- if include "kiln.nearSecret" (dict "root" . "kind" "sidecar") }}
     - {name: kiln-credentials, mountPath: /run/secrets/kiln, readOnly: true}
     {{- end }}
 {{- end -}}
@@ -48,7 +48,7 @@ and mounts the volume kiln-socket at /run/kiln:
 {{- define "kiln.sidecarVolumes" -}}
 - name: kiln-socket
   emptyDir: {}
-{{- with .Values.sidecar.existingSecret }}
+{{- with include "kiln.nearSecret" (dict "root" . "kind" "sidecar") }}
 - name: kiln-credentials
   secret: {secretName: {{ quote . }}, defaultMode: 292}
 {{- end }}

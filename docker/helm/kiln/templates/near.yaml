@@ -48,14 +48,14 @@ spec:
           {{- include "kiln.probes" "/readyz" | nindent 10 }}
           volumeMounts:
             - {name: socket, mountPath: /run/kiln}
-            {{- if .Values.near.existingSecret }}
+            {{- if include "kiln.nearSecret" (dict "root" . "kind" "near") }}
             - {name: credentials, mountPath: /run/secrets/kiln, readOnly: true}
             {{- end }}
             {{- include "kiln.usersMount" . | nindent 12 }}
       volumes:
         - name: socket
           hostPath: {path: {{ include "kiln.nearPath" . | quote }}, type: DirectoryOrCreate}
-        {{- with .Values.near.existingSecret }}
+        {{- with include "kiln.nearSecret" (dict "root" . "kind" "near") }}
         - name: credentials
           secret: {secretName: {{ quote . }}, defaultMode: 256}
         {{- end }}

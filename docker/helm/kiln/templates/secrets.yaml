@@ -28,3 +28,18 @@ metadata:
 data:
   users: {{ printf "%s\n" (join "\n" .) | b64enc | quote }}
 {{- end }}
+{{- with include "kiln.loginSecret" . }}
+{{- $password := lookup "v1" "Secret" $.Release.Namespace . | dig "data" "password" (randAlphaNum 32 | b64enc) | b64dec }}
+---
+apiVersion: v1
+kind: Secret
+metadata:
+  name: {{ . }}
+  labels:
+    {{- include "kiln.labels" $ | nindent 4 }}
+data:
+  # Generated once. The first two entries are for clients, and the third for the nodes.
+  user: {{ b64enc "app" | quote }}
+  password: {{ b64enc $password | quote }}
+  users: {{ printf "app:%s\n" $password | b64enc | quote }}
+{{- end }}

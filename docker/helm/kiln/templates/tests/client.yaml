@@ -17,19 +17,31 @@ spec:
   securityContext: {{ include "kiln.podSecurityContext" . }}
   nodeSelector: {{ toJson .Values.nodeSelector }}
   tolerations: {{ toJson .Values.tolerations }}
-  {{- if or (include "kiln.usersSecret" .) .Values.tls.existingSecret }}
+  {{- $login := include "kiln.loginSecret" . }}
+  {{- if or (ne (include "kiln.usersSecret" .) $login) .Values.tls.existingSecret }}
   # The test has no password and no certificate, so it can only check a node's health.
   containers:
     - name: health
       {{- include "kiln.container" . | nindent 6 }}
       args: [health, --http, "{{ $name }}.{{ .Release.Namespace }}.svc:31211"]
   {{- else }}
+  {{- $options := list "--server" (include "kiln.clientAddress" .) }}
+  {{- $mounts := list }}
+  {{- if $login }}
+  {{- $options = concat $options (list "--user" "app" "--password-file" "/run/secrets/kiln/password") }}
+  {{- $mounts = list (dict "name" "login" "mountPath" "/run/secrets/kiln" "readOnly" true) }}
+  volumes:
+    - name: login
+      secret: {secretName: {{ quote $login }}, defaultMode: 256}
+  {{- end }}
   initContainers:
     - name: set
       {{- include "kiln.container" . | nindent 6 }}
-      args: [set, "kiln:test", hello, --server, {{ include "kiln.clientAddress" . | quote }}]
+      args: {{ concat (list "set" "kiln:test" "hello") $options | toJson }}
+      volumeMounts: {{ toJson $mounts }}
   containers:
     - name: get
       {{- include "kiln.container" . | nindent 6 }}
-      args: [get, "kiln:test", --server, {{ include "kiln.clientAddress" . | quote }}]
+      args: {{ concat (list "get" "kiln:test") $options | toJson }}
+      volumeMounts: {{ toJson $mounts }}
   {{- end }}
