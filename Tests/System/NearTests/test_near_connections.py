@@ -134,8 +134,8 @@ def test_the_pool_options_apply(connect):
     assert client.version() and client.version() and len(sockets.created) == 2
 
 
-def test_tcp_options_do_not_disable_the_unix_socket(connect, clean_server):
-    client = connect(clean_server.address, socket_keepalive=KeepaliveOpts(), no_delay=True, connect_timeout=20)
+def test_tcp_options_do_not_disable_the_unix_socket(connect):
+    client = connect(socket_keepalive=KeepaliveOpts(), no_delay=True, connect_timeout=20)
     assert client.set("keepalive", b"1") and connect().get("keepalive") == b"1"
 
 

@@ -54,6 +54,15 @@ def test_another_cache_is_neither_read_nor_written_through_the_near_node(
     assert is_named or caplog.text.count(f"is not at {location}") == 1
 
 
+def test_the_plain_client_ignores_another_clusters_near_node(make, near, owner, other_owner) -> None:
+    from kiln_near import Client
+
+    pin(make(owner.name), owner, "plain", "ours")
+    ours, theirs = (Client(near.path, [node.name], timeout=20) for node in (owner, other_owner))
+    assert ours.get(":1:plain") and ours.is_near
+    assert theirs.get(":1:plain") is None and not theirs.is_near
+
+
 def test_a_near_node_that_moves_to_another_cluster_is_dropped(make, owner, other_owner, tmp_path, monkeypatch):
     path = tmp_path / "near.sock"
     monkeypatch.setenv("KILN_NEAR", str(path))

@@ -11,6 +11,7 @@ from pymemcache.client.base import Key, ServerSpec, normalize_server_spec
 from . import _near
 from ._batches import BATCH_KEYS, write_many
 from ._health import warn_once
+from ._location import location_of
 from ._server import Server, run_on_any
 
 USUAL_PATH = "/run/kiln/near.sock"
@@ -41,7 +42,7 @@ class Client(_near.Reader):
     Args:
       path: the near node's unix socket; by default ``$KILN_NEAR`` or ``/run/kiln/near.sock``.
       servers: nodes of the same cluster, in pymemcache's notation. They are used while the near
-        node is missing, starting or not responding.
+        node is missing, starting or not responding, or belongs to another cluster.
       user, password: the account, if the nodes require a login.
       ignore_exc: report errors as misses or failed writes instead of raising them.
 
@@ -63,13 +64,20 @@ class Client(_near.Reader):
         address = _near_address(path or os.environ.get("KILN_NEAR") or USUAL_PATH)
         login = None if user is None else (user, password or "")
         options.update(default_noreply=False, tls_context=tls_context)
-        others = [servers] if isinstance(servers, str) else servers
+        others = [servers] if isinstance(servers, str) else list(servers)
         self._servers = [
             Server(address, login, is_near=True, **options),
             *(Server(normalize_server_spec(other), login, **options) for other in others),
         ]
         self._ignore_exc = ignore_exc
         self._region = _region(address, user, password)
+        #: The servers that define the cache; the near node is one of them or must belong to them.
+        self._listed = self._servers if self._is_listed(others) else self._servers[1:]
+        addresses = tuple(server.address for server in self._servers)
+        self._location = location_of(addresses, user, path is not None)
+        self._boot_id: int | None = None
+        if self._listed is not self._servers:
+            self._apply_decision()
         codec = self._codec = self._servers[0].codec
         if self._region is None:
             return
@@ -86,12 +94,32 @@ class Client(_near.Reader):
     @property
     def is_near(self) -> bool:
         """True while the near node's shared memory is in use."""
-        return self._region is not None and self._region.state() == 0
+        return self._uses_near() and self._region is not None and self._region.state() == 0
+
+    def _is_listed(self, others: list[ServerSpec]) -> bool:
+        """Returns true if the near node is used without comparing it with the other servers."""
+        return not others
+
+    def _apply_decision(self) -> None:
+        """Restricts reads of shared memory to the node that is known to belong to this cache."""
+        decision = self._location.decision
+        self._boot_id = decision.boot_id if decision.uses_near else 0
+        self._restrict_to(self._boot_id)
+
+    def _uses_near(self) -> bool:
+        if self._listed is self._servers:
+            return True
+        decision = self._location.decide(self._servers[0], self._listed, self._region)
+        self._apply_decision()
+        return decision.uses_near
 
     # Reads. `get` and `read_near` are inherited from the C extension.
 
     def _get_from_node(self, key: Key, default: Any) -> Any:
         """Returns the result of `get` for a key that is not in shared memory."""
+        # The first read of a process finds shared memory locked until the node has been checked.
+        if self._boot_id == 0 and self._uses_near() and self._boot_id != 0:
+            return self.get(key, default)
         return self._call("get", (key, default), default, key, is_repeatable=True)
 
     def gets(self, key: Key, default: Any = None, cas_default: Any = None) -> tuple[Any, Any]:
@@ -238,6 +266,8 @@ class Client(_near.Reader):
 
     def _route(self, keys: list[Key]) -> list[tuple[list[Server], list[Key]]]:
         """Groups keys by the servers that may serve them, in order of preference."""
+        if not self._uses_near():
+            return [(self._listed, keys)]
         problem = None if self._region is None else _MEMORY_PROBLEMS.get(self._region.state())
         if problem is not None:
             warn_once(f"cannot use the shared memory of {self._servers[0].address}: {problem}")

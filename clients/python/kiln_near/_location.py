@@ -1,4 +1,4 @@
-"""Finds out whether the near node belongs to the cache that a Django LOCATION names."""
+"""Finds out whether the near node belongs to the cache that a LOCATION or list of servers names."""
 
 import functools
 import json

@@ -14,7 +14,7 @@ from pymemcache.client.base import Key, ServerSpec, normalize_server_spec
 from pymemcache.client.rendezvous import RendezvousHash
 
 from ._client import Client
-from ._location import location_of, server_name
+from ._location import server_name
 from ._near import ASK
 from ._server import Server
 
@@ -44,39 +44,12 @@ class _Client(Client):
         sockets = [address for address in addresses if isinstance(address, str)]
         path = path or (sockets[0] if sockets else None)
         others = [address for address in addresses if address != path]
-        super().__init__(path, [_as_spec(address) for address in others], **options)
+        self._lists_near = len(others) < len(addresses)
         self._hasher = hasher
-        is_listed = len(others) < len(addresses) or not addresses
-        #: The servers that LOCATION names, which may include the near node.
-        self._listed = self._servers if is_listed else self._servers[1:]
-        all_addresses = tuple(server.address for server in self._servers)
-        self._location = location_of(all_addresses, options.get("user"), path is not None)
-        self._boot_id = None
-        if not is_listed:
-            self._apply_decision()
+        super().__init__(path, [_as_spec(address) for address in others], **options)
 
-    @property
-    def is_near(self) -> bool:
-        return self._uses_near() and super().is_near
-
-    def _apply_decision(self) -> None:
-        """Restricts reads of shared memory to the node that is known to belong to this cache."""
-        decision = self._location.decision
-        self._boot_id = decision.boot_id if decision.uses_near else 0
-        self._restrict_to(self._boot_id)
-
-    def _uses_near(self) -> bool:
-        if self._listed is self._servers:
-            return True
-        decision = self._location.decide(self._servers[0], self._listed, self._region)
-        self._apply_decision()
-        return decision.uses_near
-
-    def _get_from_node(self, key: Key, default: Any) -> Any:
-        # The first read of a process finds shared memory locked until the node has been checked.
-        if self._boot_id == 0 and self._uses_near() and self._boot_id != 0:
-            return self.get(key, default)
-        return super()._get_from_node(key, default)
+    def _is_listed(self, others: list[ServerSpec]) -> bool:
+        return self._lists_near or not others
 
     def _is_sharded(self, uses_near: bool) -> bool:
         """Returns true if LOCATION names several servers that are not known to form a cluster."""
@@ -86,9 +59,8 @@ class _Client(Client):
         return not uses_near if is_cluster is None else not is_cluster
 
     def _route(self, keys: list[Key]) -> list[tuple[list[Server], list[Key]]]:
-        uses_near = self._uses_near()
-        if not self._is_sharded(uses_near):
-            return super()._route(keys) if uses_near else [(self._listed, keys)]
+        if not self._is_sharded(self._uses_near()):
+            return super()._route(keys)
         # Independent servers each hold a share of the keys, assigned as HashClient assigns them.
         # There is no failover, because a server that came back would have stale values.
         by_name = {server_name(server.address): server for server in self._listed}
