@@ -191,7 +191,7 @@ let package = Package(
             "Tools/Migration",
             [
                 "MigrationRules", "Platform", "Primitives", "MemcacheProtocol", "ToolClient",
-                "Console",
+                "Console", "Placement", "ClientLearning",
             ]),
         .target(
             name: "Admin",

@@ -196,14 +196,33 @@ extension Migration {
         }
     }
 
-    /// Throws if the target holds items although no earlier run had the same addresses.
+    /// The start of the tag that records the end of a move; the name of its source follows.
+    private static let endTag = "left-"
+
+    /// Writes the journal, with the record that the move is done if it is.
+    func writeJournal() throws(MigrationError) {
+        let isDone = status.phase == .safe || status.phase == .done
+        try kiln.writeJournal(adding: isDone ? [Self.endTag + settings.source.name] : [])
+    }
+
+    /// Throws if the target holds items, unless an unfinished run had the same addresses.
     func checkForExistingItems() throws(MigrationError) {
-        let recorded = try kiln.readPoolTags()
+        let all = try kiln.readPoolTags()
+        let recorded = all.filter { !$0.hasPrefix(Self.endTag) }
         let unknown = memcached.servers.filter { !recorded.contains(Pool.tag(of: $0)) }
         // Keep the tag of a server that was left out, so that it can be listed again.
         kiln.poolTags = unknown.isEmpty ? recorded.sorted() : memcached.servers.map(Pool.tag)
-        guard let first = unknown.first, !settings.deletesExisting else { return }
+        guard !settings.deletesExisting else { return }
         let isBack = settings.source == .kiln
+        guard let first = unknown.first else {
+            guard all.contains(Self.endTag + settings.source.name) else { return }
+            if !isBack, try !kiln.mayHaveClientWrites() { return }
+            throw .unsuitable(
+                server: settings.kiln.description,
+                reason: "has a record that this move is done. Another run would delete what"
+                    + " clients have written to \(settings.source.other.name) since: add"
+                    + " --delete-existing if you want that")
+        }
         for server in isBack ? unknown : kiln.servers where try holdsItems(server) {
             let other = isBack ? "to \(settings.kiln.description)" : "from \(first.name)"
             throw .unsuitable(

@@ -61,7 +61,7 @@ extension MigrationError: CustomStringConvertible {
                 + " memcached"
         case .refused(let server, "CLIENT_ERROR this user may not do that"):
             "\(printable(server)) refused: this user may not do that; `kiln migrate` needs the"
-                + " rights read, write, delete and stats, and an account without a prefix"
+                + " rights read, write, delete and stats, for all keys"
         case .refused(let server, let reply):
             "\(printable(server)) refused: \(printable(reply))"
         case .unexpectedReply(let server, let reply):

@@ -117,7 +117,7 @@ extension Omission {
 
     var label: String {
         switch self {
-        case .conflicting: "different values on several servers"
+        case .conflicting: "different values on several servers, or not on their own"
         case .tooLarge: "larger than Kiln's -I"
         case .noRoom: "no room in Kiln"
         case .longBinaryKey: "binary key over 186 bytes"

@@ -74,9 +74,19 @@ extension Pool {
         keepsJournal = true
     }
 
-    /// Writes the journal and its markers.
-    func writeJournal() throws(MigrationError) {
-        let (markers, tags) = (markers, Array(poolTags.joined(separator: " ").utf8))
+    /// Returns false if the journal shows that no client has written to Kiln since the first run.
+    func mayHaveClientWrites() throws(MigrationError) -> Bool {
+        let journal = try read([(Self.journalKey[...], nil)])[0].first
+        try refresh()
+        return TrafficMeter(
+            resuming: String(decoding: journal?.value ?? [], as: UTF8.self),
+            with: servers.map(\.sample)
+        ).hasClientWrites
+    }
+
+    /// Writes the journal and its markers, which get `more` tags than those of the servers.
+    func writeJournal(adding more: [String]) throws(MigrationError) {
+        let (markers, tags) = (markers, Array((poolTags + more).joined(separator: " ").utf8))
         meter.own.stores += markers.count
         append(Self.journalKey)
         meter.unanswered += markers.count

@@ -77,7 +77,7 @@ extension Session {
         }
         countSecond(onSource, onTarget, at: time)
         if time >= checks.journalAt {
-            try migration.kiln.writeJournal()
+            try migration.writeJournal()
             checks.journalAt = time + Pool.heartbeatSeconds
         }
         for server in source.servers + target.servers { try server.keepLogsAlive(at: time) }
@@ -201,7 +201,9 @@ extension Session {
         if phase == .following, let obstacle = migration.obstacle {
             migration.display.noteOnce("the move cannot finish: \(obstacle)")
         }
+        let isNewlySafe = phase == .safe && migration.status.phase != .safe
         migration.status.phase = phase
+        if isNewlySafe { try migration.writeJournal() }
         migration.status.counts = ledger.counts
         migration.status.waiting = ledger.backlog
         if !hasListed { migration.status.listed = ledger.pass.sourceItems }

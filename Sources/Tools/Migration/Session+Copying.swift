@@ -108,7 +108,12 @@ extension Session {
             if job.isComparison && other == nil { checks.copyGuard.distrustLog(at: start) }
             let size = ledger.key(of: job).count + (readings.first?.value.count ?? 0)
             bytes += size
-            guard let item = ledger.decide(job, memcached: readings, kiln: other) else { continue }
+            let isMisplaced = readings.allSatisfy {
+                homes.isLeftover(ledger.key(of: job), on: $0.server)
+            }
+            let item = ledger.decide(
+                job, memcached: readings, kiln: other, isMisplaced: isMisplaced)
+            guard let item else { continue }
             if migration.accepts(itemOf: size) {
                 copies.append((job, item))
             } else {

@@ -36,6 +36,7 @@ final class Session {
     var schedule: PassSchedule
     var copier = Copier()
     var checks = Checks()
+    private(set) var homes = PoolHomes()
     /// The keys that clients missed in Kiln since the last check.
     var misses: [[UInt8]] = []
     private(set) var pass: Pass? {
@@ -120,7 +121,7 @@ final class Session {
             isBusy = try advancePass() || isBusy
             try delete()
             try report()
-            if migration.status.phase == .done { return try migration.kiln.writeJournal() }
+            if migration.status.phase == .done { return try migration.writeJournal() }
             if !isBusy && !copier.isDue(&ledger, migration.memcached) { wait() }
         }
     }
@@ -216,6 +217,10 @@ final class Session {
         }
         guard current.listings.isEmpty else {
             pass?.listings.removeAll(where: \.isFinished)
+            if pass?.listings.isEmpty == true, !hasListed, ledger.isCopying {
+                homes = PoolHomes(
+                    ledger.sample(limit: PoolHomes.sampleLimit), names: source.servers.map(\.name))
+            }
             // The ledger must know of a crossing before it checks the listed items.
             if pass?.listings.isEmpty == true && migration.cluster.hasMembers { checks.dueAt = 0 }
             return hasMore || pass?.listings.isEmpty == true

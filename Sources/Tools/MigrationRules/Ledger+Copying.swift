@@ -146,12 +146,15 @@ extension Ledger {
     ///   - job: A job of the current batch.
     ///   - memcached: The key's items on the servers that the job names.
     ///   - kiln: The key's item in Kiln, if the job is a comparison.
+    ///   - isMisplaced: True if clients ask for the key at none of the servers that have it.
     /// - Returns: An item whose outcome the caller must record.
-    public mutating func decide(_ job: Job, memcached: [Reading], kiln: Reading?) -> Reading? {
+    public mutating func decide(
+        _ job: Job, memcached: [Reading], kiln: Reading?, isMisplaced: Bool = false
+    ) -> Reading? {
         let number = job.number
         // If only one of several items is left, clients may have deleted the one that they use.
         let isLeftover = entries[number].server == Entry.severalServers && memcached.count < 2
-        let agreed = isLeftover ? nil : Self.agreement(of: memcached)
+        let agreed = isLeftover || isMisplaced ? nil : Self.agreement(of: memcached)
         if !memcached.isEmpty {
             entries[number].fingerprint = memcached.reduce(0) {
                 $0 &+ Self.fingerprint(server: $1.server, cas: $1.cas, expiry: $1.expiry)

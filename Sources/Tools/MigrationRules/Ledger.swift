@@ -41,7 +41,7 @@ public enum Change: Equatable, Sendable {
 
 /// The reason why an item was not copied.
 public enum Omission: Int, CaseIterable, Sendable {
-    /// Several memcached servers have different values for the key.
+    /// Several memcached servers have different values for the key, or its own server has none.
     case conflicting
     /// The item exceeds Kiln's item size limit.
     case tooLarge
@@ -196,6 +196,13 @@ public struct Ledger: Sendable {
 
     /// Returns the key of a job.
     public func key(of job: Job) -> ArraySlice<UInt8> { keys.key(job.number) }
+
+    /// Returns up to `limit` evenly spaced keys that only one memcached server has held.
+    public func sample(limit: Int) -> [(key: [UInt8], server: Int)] {
+        stride(from: 0, to: entries.count, by: entries.count / limit + 1)
+            .filter { entries[$0].server < Entry.severalServers }
+            .map { (Array(keys.key($0)), Int(entries[$0].server)) }
+    }
 
     /// Removes and returns the keys that must be deleted on `side`.
     public mutating func takeDeletions(on side: Side) -> [Deletion] {

@@ -16,8 +16,9 @@ struct MigrateCommand: ParsableCommand {
 
             Kiln keeps only verified copies and the writes that no change in the pool can have \
             outdated. Anything else that it holds is deleted, so a first run requires an empty \
-            Kiln or --delete-existing. While both sides have clients, a value can be stale, and \
-            locks and counters are not shared. See docs/getting-started/migrating.md.
+            Kiln or --delete-existing, and so does a run after the move is done. While both sides \
+            have clients, a value can be stale, and locks and counters are not shared. See \
+            docs/getting-started/migrating.md.
             """)
 
     @Option(

@@ -51,6 +51,26 @@ def test_items_arrive_with_their_flags_and_never_a_longer_ttl(pool, kiln):
     assert (again["copied"], again["matched"]) == (0, 1_001)
 
 
+def test_a_finished_move_is_not_repeated_once_clients_have_written(pool, kiln) -> None:
+    PoolClient(pool).write({b"old": Item(b"1")})
+    once(pool, kiln)
+    new = PoolClient([kiln])
+    new.set(b"new", b"2")
+    again = migrate(pool, kiln, "--once")
+    assert again.returncode == 78 and "this move is done" in again.stderr, again.stderr
+    assert (new.get(b"old"), new.get(b"new")) == (b"1", b"2")
+    once(pool, kiln, "--delete-existing")
+    assert new.get(b"new") is None
+
+
+def test_the_leftovers_of_a_failover_are_not_copied(pool, kiln) -> None:
+    keys = [b"user:%d" % (n * 7919) for n in range(1_000)]
+    PoolClient(pool).write(dict.fromkeys(keys[100:], Item(b"new")))
+    PoolClient(pool[::-1]).write(dict.fromkeys(keys[:100], Item(b"stale")))
+    assert once(pool, kiln)[0]["left_out"]["conflicting"] == 100
+    assert set(PoolClient([kiln]).read(keys)) == set(keys[100:])
+
+
 def delay_ticks(server, fraction):
     """Makes memcached's clock tick this late in each second: its timer starts anew when it is overdue."""
     pause(server.process)

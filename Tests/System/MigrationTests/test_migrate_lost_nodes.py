@@ -1,6 +1,7 @@
 """`kiln migrate` while a Kiln node is away and may come back with its items."""
 
 import os
+import shutil
 import signal
 
 import pytest
@@ -64,6 +65,8 @@ def test_a_memory_file_brings_back_no_stale_copy_even_after_kiln_forget(pool, st
     delete(old)
     again = stack.enter_context(Migration(pool, cluster.nodes[0], "--once"))
     assert again.wait() == 0, again.errors
+    # Only the memory file comes back, because the data directory is banned.
+    shutil.rmtree(cluster.directory / "n2")
     cluster.restart(2)
     assert_nothing_returns(cluster, survivors)
 
