@@ -7,16 +7,18 @@ import Platform
 ///
 /// - Parameters:
 ///   - words: The program's path, or its name in PATH, and its arguments.
+///   - input: The descriptor for its input; nil for this process's own input.
 ///   - output: The file for its output; nil for this process's own output.
 ///   - leadsGroup: True for a process group of its own, so that its children end with it.
 /// - Returns: The process ID; the caller has to wait for the process.
 /// - Throws: ``ConsoleError/streamFailed(name:reason:)`` if there is no such program.
 func spawn(
-    _ words: [String], output: String? = nil, leadsGroup: Bool = false
+    _ words: [String], input: Int32? = nil, output: String? = nil, leadsGroup: Bool = false
 ) throws(ConsoleError) -> pid_t {
     var actions = posix_spawn_file_actions_t()
     posix_spawn_file_actions_init(&actions)
     defer { posix_spawn_file_actions_destroy(&actions) }
+    if let input { posix_spawn_file_actions_adddup2(&actions, input, STDIN_FILENO) }
     if let output {
         posix_spawn_file_actions_addopen(
             &actions, STDOUT_FILENO, output, O_WRONLY | O_CREAT | O_APPEND, 0o600)

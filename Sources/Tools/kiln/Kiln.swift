@@ -61,6 +61,7 @@ struct Kiln: ParsableCommand {
         """
 
     static func main() {
+        LockWatcher.runIfAsked()
         if getpid() == 1 { endOnSignals() }
         let arguments = ServeArguments.ofThisProcess
         do {

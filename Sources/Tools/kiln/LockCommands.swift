@@ -29,6 +29,16 @@ struct LockCommand: ParsableCommand {
             "How long the lock stays held after its last renewal.", valueName: "seconds"))
     var ttl = 10
 
+    @Option(
+        help: ArgumentHelp(
+            "Keep the lock for this long even if the command ends sooner, so that a job that"
+                + " several machines start runs once.", valueName: "seconds"))
+    var atLeast = 0
+
+    @Option(
+        help: ArgumentHelp("The exit code if another client holds the lock.", valueName: "code"))
+    var conflictExitCode = LockedCommand.unavailable
+
     @OptionGroup var keyOptions: KeyOptions
 
     @OptionGroup var server: ServerOption
@@ -48,21 +58,28 @@ struct LockCommand: ParsableCommand {
         guard (1...86_400).contains(ttl) else {
             throw ValidationError("--ttl must be from 1 through 86400")
         }
+        guard (0...86_400).contains(atLeast) else {
+            throw ValidationError("--at-least must be from 0 through 86400")
+        }
+        guard (0...255).contains(conflictExitCode) else {
+            throw ValidationError("--conflict-exit-code must be from 0 through 255")
+        }
     }
 
     func run() throws {
         let name = try keyOptions.textKey(name)
-        let outcome = try reporting { () throws(ConsoleError) in
-            try LockedCommand(
+        let outcome = try reporting { () throws(ConsoleError) -> LockedCommand.Outcome in
+            var locked = LockedCommand(
                 name: name, seconds: ttl, waitSeconds: wait, words: command,
-                server: try server.address(client)
-            ).run()
+                server: try server.address(client))
+            locked.leastSeconds = atLeast
+            return try locked.run()
         }
         switch outcome {
         case .ended(let code): if code != 0 { throw ExitCode(code) }
         case .taken:
             printError("kiln: another client holds the lock: try again later, or use --wait")
-            throw ExitCode(LockedCommand.unavailable)
+            throw ExitCode(conflictExitCode)
         case .lost:
             printError("kiln: the lock was lost: the command was stopped")
             throw ExitCode(LockedCommand.unavailable)

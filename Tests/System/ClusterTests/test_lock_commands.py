@@ -171,3 +171,21 @@ def test_who_waits_for_a_lock_stands_an_election() -> None:
             for node in others:
                 resume(node.process)
         assert waiter.communicate(timeout=40)[0] == "mine\n"
+
+
+def test_the_command_and_its_children_die_with_a_killed_kiln_lock(pair: Cluster) -> None:
+    with begin(pair, 0, "killed", "--", "sh", "-c", "setsid sleep 60 & (sleep 60 &); echo running; sleep 60") as job:
+        assert job.stdout is not None and job.stdout.readline() == "running\n"
+        # The watcher is told of the command right after its start.
+        time.sleep(0.2)
+        job.kill()
+        # The output ends once no process has it open.
+        assert job.communicate(timeout=30)[0] == ""
+
+
+def test_a_short_job_keeps_its_lock_for_the_least_time(pair: Cluster) -> None:
+    def run(*options: str) -> int:
+        return run_kiln("lock", "cron", *options, "--server", pair.nodes[0].name, "--", "true").returncode
+
+    assert run("--ttl", "1", "--at-least", "600") == 0
+    assert (run("--wait", "2"), run("--conflict-exit-code", "9"), run("--conflict-exit-code", "0")) == (75, 9, 0)

@@ -8,7 +8,7 @@ struct ChildProcess {
     /// The time that the command gets to exit after a signal before it is killed, in nanoseconds.
     private static let grace: Int64 = 5_000_000_000
 
-    private let id: pid_t
+    let id: pid_t
     /// True if the command has its own process group, so that its children end with it.
     private let leadsGroup: Bool
     /// Descendant processes that existed before the command started, and so must not be signalled.

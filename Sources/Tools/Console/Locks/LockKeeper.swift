@@ -24,6 +24,8 @@ final class LockKeeper: Sendable {
     /// The nodes through which the lock can be renewed.
     private let servers: [ServerTarget]
     private let state: Mutex<LockState>
+    /// Held during each renewal.
+    private let renewal = Mutex(())
 
     init(name: String, token: UInt64, seconds: Int, servers: [ServerTarget], end: Int64) {
         self.name = name
@@ -59,9 +61,13 @@ final class LockKeeper: Sendable {
         // Reuse the connection, because the lock could expire during a slow DNS lookup.
         var client: MemcachedClient?
         while true {
-            let standing = standing
-            if standing.isOver || standing.isLost { return }
-            if renew(by: servers[next % servers.count], &client) {
+            let isAnswered = renewal.withLock { _ -> Bool? in
+                let standing = standing
+                if standing.isOver || standing.isLost { return nil }
+                return renew(by: servers[next % servers.count], &client)
+            }
+            guard let isAnswered else { return }
+            if isAnswered {
                 usleep(pause)
             } else {
                 next += 1
@@ -94,13 +100,19 @@ final class LockKeeper: Sendable {
         }
     }
 
-    /// Releases the lock through the first node that answers.
-    func release() {
+    /// Releases the lock through the first node that answers, or lets it expire at `end`.
+    func release(notBefore end: Int64) {
         state.withLock { $0.isOver = true }
+        let left = Int((end - Self.now + 999_999_999) / 1_000_000_000)
+        // A renewal in flight must not replace the time that is set below.
+        if left > 0 { renewal.withLock { _ in } }
         for server in servers {
             do throws(ConsoleError) {
                 var client = try MemcachedClient(to: server)
-                _ = try client.releaseLock(name, token: token)
+                _ =
+                    try left > 0
+                    ? client.renewLock(name, token: token, seconds: left, withinMilliseconds: 5_000)
+                    : client.releaseLock(name, token: token)
                 return
             } catch { continue }
         }

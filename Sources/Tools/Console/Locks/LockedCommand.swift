@@ -13,6 +13,8 @@ public struct LockedCommand: Sendable {
     public var words: [String]
     /// The first node to ask, which also supplies the addresses of the other nodes.
     public var server: ServerTarget
+    /// The time from the command's start for which the lock stays held, even if the command ends.
+    public var leastSeconds = 0
 
     /// The exit code if the lock was not available or was lost.
     public static let unavailable: Int32 = 75
@@ -44,8 +46,13 @@ public struct LockedCommand: Sendable {
         guard let keeper = try acquire(servers) else { return .taken }
         ChildProcess.holdSignals()
         try keeper.start()
-        defer { keeper.release() }
+        var end: Int64 = 0
+        defer { keeper.release(notBefore: end) }
+        let watcher = try LockWatcher()
+        defer { watcher.end() }
         let process = try ChildProcess(words, token: keeper.token, lock: name)
+        watcher.watch(process.id)
+        end = LockKeeper.now + Int64(leastSeconds) * 1_000_000_000
         return process.wait(holding: keeper)
     }
 
