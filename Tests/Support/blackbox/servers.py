@@ -205,6 +205,11 @@ class Server:
         with self.connect() as connection:
             return connection.statistics(group)
 
+    def connected(self, ports: set[int]) -> set[int]:
+        """Returns those of some clients' ports that the server has a connection from."""
+        addresses = [value for name, value in self.statistics("conns").items() if name.endswith(":addr")]
+        return {port for port in ports if any(address.endswith(f":{port}") for address in addresses)}
+
     def stop(self) -> int:
         """Stops exactly this process in order, and returns its exit status. Fails if it has to be killed."""
         complaint = ""

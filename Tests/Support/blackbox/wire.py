@@ -49,6 +49,10 @@ class Connection:
                 raise ConnectionResetError(*error.args) from error
         self._buffer = b""
 
+    @property
+    def local_port(self) -> int:
+        return int(self.socket.getsockname()[1])
+
     def send(self, data: bytes) -> None:
         try:
             self.socket.sendall(data)

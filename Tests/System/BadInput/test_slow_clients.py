@@ -68,26 +68,23 @@ def test_readers_that_never_read(start_server: Callable[..., Server]) -> None:
 def test_who_reads_nothing_for_half_a_minute_is_closed(
     two_door_server: Server, doors: dict[str, Callable[..., Connection]]
 ) -> None:
-    def count() -> int:
-        return int(two_door_server.statistics()["curr_connections"])
-
     with_values(two_door_server, 10)
     with two_door_server.connect() as connection:
         for number in range(24_000):  # 15 MB of their dump: more than sockets hold.
             connection.send(b"set %d%b 0 0 1 noreply\r\nx\r\n" % (100_000 + number, b"!" * 194))
         assert connection.ask_line(b"mn\r\n") == b"MN"
     request = b"get " + b" ".join(b"value%d" % index for index in range(10)) + b"\r\n"
-    before = count()
     begin = time.monotonic()
     sleepers = []
     for connect in doors.values():
         for asked in (request, b"lru_crawler metadump all\r\n"):
             sleepers.append(connect(receive_buffer=4096))
             sleepers[-1].send(asked)
-    wait_until(lambda: count() == before + len(sleepers), "they have connected")
-    wait_until(lambda: count() < before + len(sleepers), "one of them is closed", 45)
+    ports = {sleeper.local_port for sleeper in sleepers}
+    wait_until(lambda: two_door_server.connected(ports) == ports, "they have connected")
+    wait_until(lambda: two_door_server.connected(ports) != ports, "one of them is closed", 45)
     assert time.monotonic() - begin > 25
-    wait_until(lambda: count() == before, "the others are closed as well", 5)
+    wait_until(lambda: not two_door_server.connected(ports), "the others are closed as well", 5)
     for sleeper in sleepers:
         sleeper.reset()
 

@@ -133,7 +133,8 @@ def test_a_cas_whose_client_hung_up_costs_no_item_that_it_does_not_match(is_forw
         store_all(entry, list(writes), b"old")
         uniques = {key: int(client.ask_line(b"mg %b c\r\n" % key)[4:]) for key, client in clients.items()}
         store_all(entry, list(writes), b"new")
-        before = int(entry.statistics()["curr_connections"])
+        ports = {client.local_port for client in clients.values()}
+        assert entry.connected(ports) == ports
         pause(owner.process)
         try:
             for key, client in clients.items():
@@ -144,7 +145,7 @@ def test_a_cas_whose_client_hung_up_costs_no_item_that_it_does_not_match(is_forw
             home.statistics()
         finally:
             resume(owner.process)
-        wait_until(lambda: int(entry.statistics()["curr_connections"]) <= before - len(writes), "the writes are read")
+        wait_until(lambda: not entry.connected(ports), "the writes are read")
         wait_until(lambda: home.statistics("cluster")["cluster_owed_deletes"] == "0", "no delete is owed")
         store_all(entry, [b"barrier"], b"x")
         with owner.connect() as reader:

@@ -195,15 +195,15 @@ def test_a_client_that_gives_up_in_a_stall_does_not_destroy_its_item(recommended
         keys = [keys_of(cluster, owner, SESSIONS)[0] for owner in (1, 2)]
         fill(node, keys)
         clients = [node.connect() for _ in keys]
-        # The node has accepted the clients once it answers a later connection.
-        before = int(node.statistics()["curr_connections"])
+        ports = {client.local_port for client in clients}
+        wait_until(lambda: node.connected(ports) == ports, "the node has accepted the clients")
         with paused(node):
             for client, key in zip(clients, keys, strict=True):
                 head = struct.pack(">BBH4BI12x", 0x80, 1, len(key), 8, 0, 0, 0, 8 + len(key) + 3)
                 client.send(head + bytes(8) + key + b"new" if is_binary else b"set %b 0 0 3\r\nnew\r\n" % key)
                 client.close()
             time.sleep(0.5)  # The length of the stall.
-        wait_until(lambda: int(node.statistics()["curr_connections"]) < before, "the node has read the writes")
+        wait_until(lambda: not node.connected(ports), "the node has read the writes")
         with node.connect() as client:
             assert [key for key in keys if client.get(key) not in (b"of " + key, b"new")] == []
 
