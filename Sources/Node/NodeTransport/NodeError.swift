@@ -151,6 +151,9 @@ extension NodeError: CustomStringConvertible {
         case .cannotListen(let path, let code) where path.hasPrefix("/"):
             "cannot open the socket \(path) (\(systemText(code))): set -s to a path in an existing"
                 + " directory that this user can write to"
+        case .cannotListen(let address, EADDRNOTAVAIL):
+            "cannot listen on \(address) (\(systemText(EADDRNOTAVAIL))): this machine does not have"
+                + " that address, or not yet; check its network, or set another one with -l"
         case .cannotListen(let address, let code):
             "cannot listen on \(address) (\(systemText(code))): choose another port with -p or"
                 + " another address with -l, or stop the program that is using it"

@@ -87,6 +87,9 @@ struct SurvivalOptions: ParsableArguments {
     var flashMinSize: Int?
 
     func validate() throws {
+        if let memoryFile, memoryFile != "systemd", memoryFile.lowercased() == "systemd" {
+            throw ValidationError("--memory-file: write systemd in lower case, or ./\(memoryFile)")
+        }
         if let path = flash?.path, [memoryFile, saveTo].contains(path) {
             throw ValidationError("--flash needs a file of its own, but \(path) is given twice")
         }

@@ -153,15 +153,19 @@ def test_a_password_changes_in_two_steps(cluster: Path) -> None:
     assert lines() == both[1:]
 
 
+def test_a_new_password_with_a_trailing_space_is_refused(cluster: Path) -> None:
+    (cluster / "admin/shop.password").write_text("secret \n")
+    assert "ends with a space" in apply(cluster, "account = shop prefix=shop:", code=78)
+
+
 def test_a_hand_edit_is_refused_until_the_description_has_it(cluster: Path) -> None:
     append(cluster / "cache2/kiln.conf", "max-item-size = 4m")
     append(cluster / "admin/users", hashed("shop", "secret", "--prefix", "shop:"))
     before = contents(cluster)
     for arguments in ("--apply", "--add cache4", "--new-password app"):
-        refusal = init(cluster.parent, arguments, 78)
+        lines = re.findall(r"(?m)^  (.*)", init(cluster.parent, arguments, 78))
+        assert lines == ["account = shop prefix=shop:", "cache2: max-item-size = 4m"]
         assert contents(cluster) == before
-    lines = re.findall(r"(?m)^  (.*)", refusal)
-    assert lines == ["account = shop prefix=shop:", "cache2: max-item-size = 4m"]
     apply(cluster, *lines)
     assert (cluster / "cache1/users").read_text() == before["admin/users"]
 

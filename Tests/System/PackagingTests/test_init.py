@@ -70,8 +70,8 @@ def test_the_install_scripts_pass_shellcheck(cluster: Path) -> None:
     [
         ("a b c", ["memory-limit = 1024", "bootstrap-expect = 3", "tls-cert"], ["insecure", "after-outage"]),
         ("a --server-list -m 2", ["memory-limit = 2\n", "auth-file"], ["http-listen", "after-outage"]),
-        ("a --balancer b", ["http-listen = 0.0.0.0:31211", "after-outage = keep"], []),
-        ("a=10.0.0.1 --trusted-network --balancer b", ["insecure", "cluster-key-file"], ["0.0.0.0", "tls-", "auth-"]),
+        ("a --balancer b", ["listen = *", "http-listen = *:31211", "after-outage = keep"], []),
+        ("a=10.0.0.1 --trusted-network --balancer b", ["insecure", "cluster-key-file"], ["= *", "tls-", "auth-"]),
         ("a=fd00::1 b=fd00:0::2", ["listen = [fd00::1],127.0.0.1", "join = [fd00::1],[fd00::2]"], []),
         ("""a --backup ':1:s*' --backup '"#5% é*'""", ["backup = :1:s*", "backup = %22%235%25%20%C3%A9*"], []),
         ("a --encoded --backup 'a%2A*'", ["backup = a%2A*"], []),

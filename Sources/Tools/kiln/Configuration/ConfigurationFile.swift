@@ -85,8 +85,13 @@ struct ConfigurationFile {
         var rest = trimmed(text[text.index(after: equals)...])
         var values: [Substring] = []
         while true {
+            let isQuoted = rest.first.map(Self.closings.keys.contains) == true
             guard let value = takeValue(from: &rest) else {
                 throw line.problem("\(name): the closing quotation mark is missing")
+            }
+            let words = value.split(whereSeparator: \.isWhitespace)
+            guard isQuoted || !words.dropFirst().contains(where: { $0.first == ";" }) else {
+                throw line.problem("\(name): begin a comment with #, or quote a value with a ;")
             }
             values.append(value)
             let hasSpace = rest.first?.isWhitespace == true

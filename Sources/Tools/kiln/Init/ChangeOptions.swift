@@ -101,8 +101,7 @@ struct ChangeOptions: ParsableArguments {
         if let step, !plan.accounts.contains(where: { $0.name == step.account }) {
             throw ValidationError("the description has no such account")
         }
-        let isEdited = description.lines != original.lines
-        let changes = try directory.apply(description, isEdited: isEdited, step: step)
+        let changes = try directory.apply(description, after: original, step: step)
         let steps = NextSteps(directory: directory, plan: plan, replacing: changes.withNewTrust)
         return steps.afterApplying(changes) + (newPassword.map(NextSteps.afterNewPassword) ?? [])
     }

@@ -57,7 +57,8 @@ struct ClusterDirectory {
 
     /// Rewrites the folders from a description, and saves that if a command has edited it.
     func apply(
-        _ description: ClusterDescription, isEdited: Bool, step: ClusterSecrets.PasswordStep?
+        _ description: ClusterDescription, after original: ClusterDescription,
+        step: ClusterSecrets.PasswordStep?
     ) throws(InitError) -> Changes {
         let (plan, record) = (try description.plan(), try WriteRecord(path: recordPath))
         guard plan.isTrusted == (record.digests["admin/users"] == nil) else {
@@ -66,10 +67,11 @@ struct ClusterDirectory {
                 reason: "trusted-network cannot be changed; see docs/operating/securing.md")
         }
         try plan.checkEffects(path: descriptionPath)
+        let (isEdited, hosts) = (description.lines != original.lines, try original.plan().hostList)
         var changes = Changes()
         try FileBatch.run { batch throws(InitError) in
             if isEdited { try batch.replace(description.file, in: adminPath) }
-            changes = try rewrite(plan, record, accounts(of: plan), step, &batch)
+            changes = try rewrite(plan, record, accounts(of: plan), step, hosts: hosts, &batch)
         }
         return changes
     }
@@ -107,13 +109,13 @@ struct ClusterDirectory {
 
     private func rewrite(
         _ plan: ClusterPlan, _ record: WriteRecord, _ known: AccountsFile,
-        _ step: ClusterSecrets.PasswordStep?, _ batch: inout FileBatch
+        _ step: ClusterSecrets.PasswordStep?, hosts: String = "", _ batch: inout FileBatch
     ) throws(InitError) -> Changes {
         var next = WriteRecord(founders: record.founders, clusterSettings: plan.clusterSettings)
         next.founders.names.removeAll { name in !plan.nodes.contains { $0.name.text == name } }
         let contents = try contents(plan, next.founders, known, step)
         let updates = try contents.all().map { folder throws(InitError) in
-            try FolderUpdate(folder, at: "\(path)/\(folder.name)", record)
+            try FolderUpdate(folder, at: "\(path)/\(folder.name)", record, hosts: hosts)
         }
         // The check is slow, and a new or converted cluster's settings have had theirs.
         if !needsConversion, updates.contains(where: \.hasNewSettings) {

@@ -19,7 +19,7 @@ extension ClusterPlan {
     ]
 
     /// All nodes, as the value of `join`.
-    private var hostList: String { nodes.map(\.host.bracketed).joined(separator: ",") }
+    var hostList: String { nodes.map(\.host.bracketed).joined(separator: ",") }
 
     /// The settings that the founders store in the cluster.
     var clusterSettings: [Setting] {
@@ -53,9 +53,8 @@ extension ClusterPlan {
             ]
         }
         if isMonitored {
-            let address = nodes[0].host.kind == .ipv6 ? "[::]" : "0.0.0.0"
             all += [
-                Setting("http-listen", "\(address):\(near.metricsPort)", comment: "for Prometheus"),
+                Setting("http-listen", "*:\(near.metricsPort)", comment: "for Prometheus"),
                 Setting("tls-cert", "/etc/kiln/\(ScrapeConfiguration.nearCertificate)"),
                 Setting("tls-ca", "/etc/kiln/\(ScrapeConfiguration.authority)"),
             ]
@@ -84,7 +83,7 @@ extension ClusterPlan {
     private func addresses(of node: PlannedNode) -> [Setting] {
         // A node cannot listen on its name, which Debian resolves to 127.0.1.1 on its own machine.
         let hasAddress = node.host.kind != .name
-        let address = hasAddress ? node.host.bracketed : "0.0.0.0"
+        let address = hasAddress ? node.host.bracketed : "*"
         let all =
             hasAddress
             ? [Setting("listen", "\(address),127.0.0.1")]

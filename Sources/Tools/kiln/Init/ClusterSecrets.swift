@@ -100,7 +100,12 @@ struct ClusterSecrets {
         let path = "\(folder)/\(account.passwordFile)"
         let line = try Self.lines(at: path).first { !trimmed($0[...]).isEmpty }
         guard let line else { throw .badFile(path: path, reason: "it has no password") }
-        guard let hash = hashes.last else { return hashes = [PasswordHash(of: Array(line.utf8))] }
+        guard let hash = hashes.last else {
+            guard trimmed(line[...]) == line else {
+                throw .badFile(path: path, reason: "the password begins or ends with a space")
+            }
+            return hashes = [PasswordHash(of: Array(line.utf8))]
+        }
         guard hash.matches(Array(line.utf8)) else {
             throw .badFile(
                 path: path,

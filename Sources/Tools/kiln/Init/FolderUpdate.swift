@@ -20,6 +20,8 @@ struct FolderUpdate {
 
     let folder: FolderContents.Folder
     private let path: String
+    /// The list of all nodes before the command that is running changed it.
+    private let hosts: String
     private(set) var need = Need.nothing
     /// True if the cluster key or the authority has changed, so that `install` needs `--replace`.
     private(set) var changesTrust = false
@@ -29,9 +31,10 @@ struct FolderUpdate {
     private(set) var edits: [String] = []
 
     /// Compares a folder with the files at `path`.
-    init(_ folder: FolderContents.Folder, at path: String, _ record: WriteRecord) throws(InitError)
-    {
-        (self.folder, self.path) = (folder, path)
+    init(
+        _ folder: FolderContents.Folder, at path: String, _ record: WriteRecord, hosts: String
+    ) throws(InitError) {
+        (self.folder, self.path, self.hosts) = (folder, path, hosts)
         for file in folder.files {
             let isPresent = ClusterSecrets.exists("\(path)/\(file.name)")
             let lines = isPresent ? try ClusterSecrets.lines(at: "\(path)/\(file.name)") : nil
@@ -88,6 +91,7 @@ struct FolderUpdate {
         let discard = "To discard the edit, delete the file."
         if present.name.hasSuffix(".conf") {
             let changes = try settings(in: present).changes(from: settings(in: wanted))
+                .filter { !["join", "servers"].contains($0.name) || $0.value != hosts }
             guard !changes.isEmpty else { return nil }
             let lines = changes.map { ClusterDescription.line(of: $0, in: .folder(folder.name)) }
             return "\(discard) To keep it, add to admin/cluster.conf:" + Self.listed(lines)

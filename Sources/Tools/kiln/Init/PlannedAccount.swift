@@ -13,12 +13,15 @@ struct PlannedAccount: Equatable {
 
     let name: String
     private(set) var rights: String?
+    /// The text after `prefix=`; an empty one gives the account other accounts' keys too.
+    private(set) var givenPrefix: String?
+
     /// The percent-encoded prefix of the account's keys, or an empty text.
-    private(set) var prefix = ""
+    var prefix: String { givenPrefix ?? "" }
 
     /// The words that follow the password in an accounts file.
     var restrictions: [String] {
-        (rights.map { [$0] } ?? []) + (prefix.isEmpty ? [] : ["prefix=\(prefix)"])
+        (rights.map { [$0] } ?? []) + (givenPrefix.map { ["prefix=\($0)"] } ?? [])
     }
 
     /// The text that ``init(_:)`` reads.
@@ -46,8 +49,8 @@ extension PlannedAccount {
         }
         self.init(name: name)
         for word in words.dropFirst() {
-            if word.hasPrefix("prefix="), prefix.isEmpty {
-                prefix = try Self.prefix(String(word.dropFirst("prefix=".count)))
+            if word.hasPrefix("prefix="), givenPrefix == nil {
+                givenPrefix = try Self.prefix(String(word.dropFirst("prefix=".count)))
             } else if Rights(words: word) != nil, rights == nil {
                 rights = word
             } else {
@@ -60,7 +63,7 @@ extension PlannedAccount {
 
     private static func prefix(_ text: String) throws(InvalidValue) -> String {
         guard let bytes = percentDecoded(text),
-            (1...MemcachedClient.keyLimitBytes).contains(bytes.count),
+            bytes.count <= MemcachedClient.keyLimitBytes,
             !text.contains(where: { "*\"'\u{201C}\u{201D}\u{2018}\u{2019}".contains($0) })
         else {
             throw InvalidValue(
