@@ -10,7 +10,7 @@ func fuzzGuestFrames(_ start: UnsafePointer<UInt8>, _ count: Int) -> CInt {
     var pass = GuestPass(isLeaseLink: start[0] & 1 != 0)
     pass.mayRead = start[0] & 2 != 0
     pass.mayCopy = start[0] & 4 != 0
-    pass.prefix = start[0] & 8 != 0 ? Array("a:".utf8) : []
+    pass.keys.prefix = start[0] & 8 != 0 ? Array("a:".utf8) : []
     var owner = GuestOwner(pass: pass)
     var offset = 1
     while count - offset >= PeerFrame.headerBytes, let frame = PeerFrame(at: start + offset),
@@ -60,7 +60,7 @@ private struct GuestOwner {
     }
 
     private func mayCopy(_ key: [UInt8]) -> Bool {
-        pass.mayRead && pass.mayCopy && key.starts(with: pass.prefix)
+        pass.mayRead && pass.mayCopy && key.starts(with: pass.keys.prefix)
     }
 
     private mutating func take(_ body: CoherenceMessage.Body) {

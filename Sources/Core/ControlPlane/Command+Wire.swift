@@ -41,7 +41,10 @@ extension Command {
         case .raiseGuestLimit:
             writer.message(field: 4) { _ in }
             writer.presentVarint(1, field: 39)
-        // Older releases decode the next three as unpinning an invalid key, which does nothing.
+        // Older releases decode the next four as unpinning an invalid key, which does nothing.
+        case .flushLater(let flush):
+            writer.presentBytes([], field: 51)
+            writer.part(flush, field: 45)
         case .directClients(let node):
             writer.presentBytes([], field: 51)
             writer.presentFixed64(node.value, field: 38)
@@ -155,6 +158,7 @@ extension Command {
             case 42: answer = .listWitnesses((try reader.part(field) as NodeList).nodes)
             case 43: command = .switchQuickly(try reader.fixed64(field))
             case 44: command = .resumeBackups(on: NodeID(try reader.fixed64(field)))
+            case 45: aside = .flushLater(try reader.part(field))
             case 50: command = .pin(try reader.part(field))
             case 51: command = .unpin(try reader.bytes(field, limit: Pin.keyBytes))
             case 55:

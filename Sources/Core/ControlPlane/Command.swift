@@ -11,8 +11,10 @@ public enum Command: Equatable, Sendable {
     case admit(Member)
     /// Removes a member, if its boot ID still matches.
     case remove(NodeID, bootID: UInt64, Departure)
-    /// Invalidates all items stored so far.
+    /// Invalidates all items stored so far, and cancels a delayed flush.
     case flush
+    /// Schedules a flush, without a new epoch.
+    case flushLater(DelayedFlush)
     /// Invalidates the items under these prefixes, without a new epoch. All members have removed
     /// the items of earlier flushes up to log index `sweptThrough`.
     case flushPrefixes([[UInt8]], sweptThrough: UInt64)

@@ -25,7 +25,7 @@ extension ControlPlaneInstance {
         guard !isGoverning else { return }
         let urgent =
             removal(topology, at: now) ?? earlyRemoval(topology, at: now)
-            ?? discarding(at: now) ?? arrival(topology, at: now)
+            ?? dueFlush(at: now) ?? discarding(at: now) ?? arrival(topology, at: now)
             ?? newAddresses(topology) ?? nextStep(topology, at: now) ?? backupRoleChange(topology)
         if let command = urgent ?? witnessChange(topology, at: now)
             ?? arrangement(topology, at: now) ?? crossingStep(topology, at: now)
@@ -217,6 +217,10 @@ extension ControlPlaneInstance {
         if mayServeDespiteRemoval(known, at: now) { return false }
         if known.id == id { return leaving == nil || mustArriveToLeave }
         if hasDeparted(known.id) || isTooOld(known) { return false }
+        // Only its lease request shows whether a node with a forgotten name is a replacement.
+        if isForgotten(known.id), leaderState?.entry(known.id)?.newBootID != known.bootID {
+            return false
+        }
         if leaderState?.restarts.succession(of: known.id, by: known.bootID, at: now) != nil {
             return true
         }

@@ -39,7 +39,7 @@ extension ControlPlaneInstance {
             knownFlush: flushing.known, sweptFlush: min(flushing.swept, flushing.known),
             willVote: hasDisk && identity.isVoteVoid, restampedEpoch: handOffs.restampedEpoch)
         restart.report(in: &request, at: now)
-        request.testimony = failover.testimony
+        (request.testimony, request.isNew) = (failover.testimony, identity.isNew)
         (request.passedProbe, request.loading) = (disk.passedProbe, loading)
         guard leader != id else { return receive(request, from: id, at: now, &effects) }
         send(.leaseRequest(request), to: leader, &effects)
@@ -90,6 +90,7 @@ extension ControlPlaneInstance {
     ) {
         guard response.bootID == identity.bootID, response.clock <= now.nanoseconds else { return }
         guard restart.stage != .stopped else { return }
+        guard !response.isForgotten else { return effects.append(.stop(.forgotten)) }
         restart.note(response, from: raft.leader)
         if hasDisk, raft.role != .leader, disk.beginProbe(answering: response.diskQuestion) {
             effects.append(.probeDisk)
@@ -245,7 +246,8 @@ extension ControlPlaneInstance {
             sweptFlush: leaderState?.sweptFlush(state.flushes.newest, of: topology) ?? 0,
             latestFlush: state.flushes.newest,
             isRestartNoted: request.restart == .preparing && !isGoverning
-                && areFlushesQuick(topology, at: now), diskQuestion: diskQuestion(at: now))
+                && areFlushesQuick(topology, at: now), diskQuestion: diskQuestion(at: now),
+            isForgotten: !request.isNew && asker != id && isForgotten(asker))
         guard asker != id else { return receive(response, at: now, &effects) }
         send(.leaseResponse(response), to: asker, &effects)
     }

@@ -294,7 +294,7 @@ extension ControlPlaneInstance {
             settled.add(before, after)
             noteWitnesses(of: after, at: now)
             founding?.record(after)
-            effects.append(.install(TableUpdate(after, flushes: knownFlushes)))
+            effects.append(.install(update(to: after)))
             announce(command, before, after, time, &effects)
             heat.note(command, epoch: after.epoch, at: now)
             handOffs.remove(allBut: after.handOffs)
@@ -322,15 +322,16 @@ extension ControlPlaneInstance {
             removedMembers.removeAll { $0.id == node }
             if removedMembers.count >= settings.requestLimit { removedMembers.removeFirst() }
             removedMembers.append((node, bootID, departure))
-            if departure == .forgotten { forget(node) }
+            if departure == .forgotten { forgetDead(node) }
             if departure != .left { forgetLostNearMember(node, bootID: bootID) }
         case .join(let member), .admit(let member):
-            forgotten.removeAll { $0 == member.id }
             leaderState?.welcome(member.id, bootID: member.bootID, at: now)
             guard leaderState != nil else { return }
             let members = Set(
                 raft.configuration.members + (state.topology?.members ?? []).map(\.id))
             leaderState?.removeDeparted(at: now, isMember: members.contains)
+        case .flushLater(let flush) where history == nil:
+            flushing.timed = (flush, now.advanced(by: .seconds(flush.seconds)))
         case .discardAll(let member, []): leaderState?.discarded.append(member.id)
         default: break
         }
@@ -346,13 +347,10 @@ extension ControlPlaneInstance {
         (appliedIndex, state) = (snapshot.index, restored)
         knownVoters = snapshot.configuration.voters
         if let topology = restored.topology {
-            // A member removed by `kiln forget` may have rejoined in an entry that the snapshot
-            // replaces.
-            forgotten.removeAll { node in topology.members.contains { $0.id == node } }
             settled.begin(at: topology)
             noteWitnesses(of: topology, at: now)
             founding?.record(topology)
-            effects.append(.install(TableUpdate(topology, flushes: knownFlushes)))
+            effects.append(.install(update(to: topology)))
             announceTable(topology, asOf: snapshot.index, &effects)
         }
         effects.append(.pinsChanged(restored.pins.pins))

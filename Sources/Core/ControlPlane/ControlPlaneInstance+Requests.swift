@@ -23,6 +23,7 @@ extension ControlPlaneInstance {
         let command: Command
         switch request {
         case .flush: command = .flush
+        case .flushLater(let seconds): command = flushCommand(after: seconds, at: now)
         case .flushPrefix(let prefix):
             return flush(prefix, ticket, at: now, &effects)
         case .newEpoch: command = .newEpoch

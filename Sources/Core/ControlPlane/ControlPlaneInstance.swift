@@ -186,8 +186,6 @@ public struct ControlPlaneInstance: Sendable {
     public internal(set) var loading = ItemLoading.complete
     /// Recently removed members, with their boot IDs and the reasons.
     var removedMembers: [(id: NodeID, bootID: UInt64, departure: Departure)] = []
-    /// Members removed by `kiln forget`.
-    public internal(set) var forgotten: [NodeID] = []
     var foundingSteps = FoundingSteps()
     /// The state of a `--bootstrap-expect` founding; nil unless this node founded the cluster that
     /// way.
@@ -245,6 +243,7 @@ public struct ControlPlaneInstance: Sendable {
         self.random = random
         // An empty disk may belong to a new node or to a voter that lost its data.
         if persisted == RaftInstance.PersistedState() { self.identity.isVoteVoid = true }
+        if identity.cluster == 0 { self.identity.isNew = true }
         appliedIndex = persisted.snapshot.index
         persistedIndex = persisted.entries.last?.index ?? persisted.snapshot.index
         writtenIndex = persistedIndex
@@ -260,7 +259,7 @@ public struct ControlPlaneInstance: Sendable {
             settled.begin(at: topology)
             noteWitnesses(of: topology, at: now)
             if let predecessor { settled.learn(predecessor.settledEpoch) }
-            var first = TableUpdate(topology, flushes: knownFlushes)
+            var first = update(to: topology)
             first.expectedBackups = BackupList(addedBy: persisted.entries)
             effects.append(.install(first))
             effects.append(.pinsChanged(state.pins.pins))
@@ -323,6 +322,7 @@ public struct ControlPlaneInstance: Sendable {
             effects.append(.probeDisk)
         }
         foundIfExpected(at: now, &effects)
+        recordAdmission(&effects)
         askWitnessesIfDue(at: now, &effects)
         testify(at: now)
         askForLeaseIfDue(at: now, &effects)
@@ -367,6 +367,7 @@ extension ControlPlaneInstance {
         if lease.end.nanoseconds > 0 { next = min(next, lease.end) }
         next = min(next, locking.requests.nextDeadline, locking.clock?.nextLook ?? next)
         if !flushing.queue.waiting.isEmpty { next = min(next, flushing.queue.next) }
+        if isLeader, let flushTime { next = min(next, flushTime) }
         return next
     }
 

@@ -1,7 +1,7 @@
 // The replicated state machine: the routing table and the other state that commands change.
 
 public import Placement
-import Primitives
+public import Primitives
 
 /// The state that all nodes agree on.
 ///
@@ -14,6 +14,10 @@ public struct CoordinatorState: Equatable, Sendable {
     public private(set) var topology: Topology?
     /// Prefix flushes that some member may not have applied yet.
     public private(set) var flushes = FlushMemory()
+    /// The flush that is due later, if any.
+    public private(set) var delayedFlush: DelayedFlush?
+    /// The nodes that `kiln forget` has removed and that no new node has replaced, oldest first.
+    public private(set) var forgotten: [NodeID] = []
     /// The pinned keys.
     public private(set) var pins = PinTable()
     /// The operators' overrides of rebalancing.
@@ -45,7 +49,7 @@ public struct CoordinatorState: Equatable, Sendable {
         guard let topology else { return .unchanged(.noCluster) }
         if let outcome = applyBesideTable(command, topology.epoch) { return outcome }
         defer {
-            retireIfForgotten(command)
+            noteForgotten(command)
             automaticBackups.note(command, from: topology, to: self.topology ?? topology)
         }
         do throws(PlacementError) {
@@ -56,18 +60,27 @@ public struct CoordinatorState: Equatable, Sendable {
             self.topology = next.reviewingWitnesses()
             if next.ring.backups != topology.ring.backups { backups.removeCounts() }
             addresses.note(command, topology)
+            if command == .flush { delayedFlush = nil }
             operatorOverrides.removeDrains { next.isMember($0.member, bootID: $0.bootID) }
             locks.dropWaiters { next.isMember($0.node, bootID: $0.bootID) }
             return .changed(epoch: next.epoch)
         } catch { return .unchanged(.impossible) }
     }
 
-    /// Stops expecting a node after `kiln forget`, which mostly finds it removed already.
-    private mutating func retireIfForgotten(_ command: Command) {
-        guard case .remove(let node, _, .forgotten) = command, addresses.lists(node),
+    /// Bans a node after `kiln forget`, which mostly finds it removed already.
+    private mutating func noteForgotten(_ command: Command) {
+        if let member = command.newcomer, topology?.memberIndex(of: member.id) != nil {
+            forgotten.removeAll { $0 == member.id }
+        }
+        guard case .remove(let node, _, .forgotten) = command,
             topology?.memberIndex(of: node) == nil
         else { return }
-        addresses.retire(node)
+        forget(node)
+        if addresses.lists(node) { addresses.retire(node) }
+    }
+
+    private mutating func forget(_ node: NodeID) {
+        forgotten = forgotten.filter { $0 != node }.suffix(AddressBook.limit - 1) + [node]
     }
 
     /// Applies a prefix flush, leaving the routing table unchanged.
@@ -105,6 +118,7 @@ public struct CoordinatorState: Equatable, Sendable {
     private mutating func applyBesideTable(_ command: Command, _ epoch: UInt64) -> Outcome? {
         var reason: Outcome.Reason?
         switch command {
+        case .flushLater(let flush): delayedFlush = flush
         case .pin(let pin): reason = pins.set(pin)
         case .unpin(let key): reason = pins.remove(key)
         case .steer(let change): reason = operatorOverrides.apply(change)
@@ -189,7 +203,8 @@ extension Topology {
         case .endHandOff(let id): return try endingHandOff(id)
         case .abortHandOff(let id): return try abortingHandOff(id)
         case .beginCold(let id): return try startingEmpty(id)
-        case .flushPrefixes, .pin, .unpin, .steer, .lock, .clientRouting, .retire, .directClients:
+        case .flushPrefixes, .pin, .unpin, .steer, .lock, .clientRouting, .retire, .directClients,
+            .flushLater:
             return nil
         }
     }
@@ -220,6 +235,8 @@ extension CoordinatorState {
         for node in addresses.withClients { writer.presentFixed64(node.value, field: 38) }
         for prefix in automaticBackups.prefixes { writer.presentBytes(prefix, field: 39) }
         for prefix in automaticBackups.declined { writer.presentBytes(prefix, field: 40) }
+        for node in forgotten { writer.presentFixed64(node.value, field: 41) }
+        if let delayedFlush { writer.part(delayedFlush, field: 45) }
         for pin in pins.pins { writer.part(pin, field: 50) }
         for change in operatorOverrides.changes {
             writer.part(WrittenOverride(change), field: 55)
@@ -262,6 +279,8 @@ extension CoordinatorState {
                     automaticBackups.add(try reader.bytes(field, limit: BackupList.prefixLimit))
                 case 40:
                     automaticBackups.decline(try reader.bytes(field, limit: BackupList.prefixLimit))
+                case 41: forget(NodeID(try reader.fixed64(field)))
+                case 45: delayedFlush = try reader.part(field) as DelayedFlush
                 // Invalid pins and overrides are dropped.
                 case 50: _ = pins.set(try reader.part(field))
                 case 55:

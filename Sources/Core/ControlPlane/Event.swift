@@ -71,6 +71,8 @@ public enum StopReason: Equatable, Sendable {
     case nameTaken(by: SWIMInstance.Address)
     /// A committed entry cannot be read.
     case unreadableEntry(index: UInt64)
+    /// An operator has removed this node with `kiln forget`.
+    case forgotten
 }
 
 /// The reason why a control plane could not start.

@@ -38,6 +38,8 @@ struct LeaderState: Sendable {
         var passedProbe: UInt64
         /// The state of the backed-up items that this process has inherited.
         var loading: ItemLoading
+        /// The boot ID in the node's last request, if that said that it has never been a member.
+        var newBootID: UInt64?
     }
 
     /// The time by which all leases of earlier leaders have expired.
@@ -169,6 +171,7 @@ struct LeaderState: Sendable {
             entries[position].mayVote = request.mayVote
             entries[position].passedProbe = request.passedProbe
             entries[position].loading = request.loading
+            entries[position].newBootID = request.isNew ? request.bootID : nil
             entries[position].hasDisk = request.mayVote || request.willVote
             entries[position].sweptFlush = max(entries[position].sweptFlush, request.sweptFlush)
             entries[position].restampedEpoch = max(
@@ -184,7 +187,8 @@ struct LeaderState: Sendable {
             mayVoteSince: now, lastHeard: now, knownFlush: counts ? request.knownFlush : 0,
             sweptFlush: request.sweptFlush, lastGranted: beganAt,
             hasDisk: request.mayVote || request.willVote, restampedEpoch: request.restampedEpoch,
-            passedProbe: request.passedProbe, loading: request.loading)
+            passedProbe: request.passedProbe, loading: request.loading,
+            newBootID: request.isNew ? request.bootID : nil)
         entries.insert(entry, at: next)
         assert(
             zip(entries, entries.dropFirst()).allSatisfy { $0.id < $1.id },

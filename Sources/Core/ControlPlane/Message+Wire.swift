@@ -96,6 +96,7 @@ extension LeaseRequest: ProtobufMessage {
         try fields.part(42, &testimony)
         try fields.fixed64(43, &passedProbe)
         try fields.code(44, &loading)
+        try fields.bool(45, &isNew)
     }
 }
 
@@ -126,6 +127,7 @@ extension LeaseResponse: ProtobufMessage {
         try fields.varint(10, &latestFlush)
         try fields.bool(40, &isRestartNoted)
         try fields.fixed64(41, &diskQuestion)
+        try fields.bool(42, &isForgotten)
     }
 }
 

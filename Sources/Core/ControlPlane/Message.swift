@@ -119,6 +119,8 @@ public struct LeaseRequest: Equatable, Sendable {
     public var passedProbe: UInt64 = 0
     /// The state of the backed-up items that the process has inherited.
     public var loading = ItemLoading.complete
+    /// True if the node has never been a member.
+    public var isNew = false
 }
 
 /// The leader's answer to a request for a lease.
@@ -148,6 +150,8 @@ public struct LeaseResponse: Equatable, Sendable {
     public var isRestartNoted = false
     /// Identifies a stalled write of the leader, for which the node must probe its disk; else 0.
     public var diskQuestion: UInt64 = 0
+    /// True if `kiln forget` has removed the node, which must stop.
+    public var isForgotten = false
 }
 
 /// An owner's report of its ranges' item counts and suggested split keys.

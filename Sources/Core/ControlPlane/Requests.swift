@@ -8,6 +8,8 @@ import Raft
 public enum Request: Equatable, Sendable {
     /// Invalidate all items; answered once no node serves them any more.
     case flush
+    /// Invalidate all items after this many seconds; answered once that is in the log.
+    case flushLater(seconds: Int)
     /// Invalidate all items whose keys have this prefix.
     case flushPrefix([UInt8])
     /// Permanently remove the dead member with this name.

@@ -3,7 +3,7 @@
 public import Coherence
 package import Handover
 public import MemcacheProtocol
-import Placement
+public import Placement
 public import Primitives
 public import Storage
 
@@ -195,6 +195,11 @@ public struct ShardInstance: ~Copyable {
         }
         didRun(command, result, key, hash, now)
         return result
+    }
+
+    /// Rejects fenced writes with these tokens from now on.
+    public mutating func reject(_ tokens: EndedTokens) {
+        if tokens.index > fences.ended.index { fences.ended = tokens }
     }
 
     /// Invalidates every item stored so far.

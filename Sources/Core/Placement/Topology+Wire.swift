@@ -5,7 +5,16 @@ package import Primitives
 
 extension Topology {
     /// The topology encoded as Protobuf.
-    public var protobuf: [UInt8] {
+    public var protobuf: [UInt8] { protobuf(with: ring) }
+
+    /// Returns the bytes of the topology without the prefixes that a reader has no keys under.
+    ///
+    /// `foreignLength` returns nil for any other prefix, or else the number of bytes to keep.
+    public func protobuf(masking foreignLength: ([UInt8]) -> Int?) -> [UInt8] {
+        protobuf(with: ring.masking(foreignLength))
+    }
+
+    private func protobuf(with ring: RingSettings) -> [UInt8] {
         TopologyParts(
             epoch: epoch, ring: ring, members: members, overrides: overrides, records: records,
             handOffs: handOffs, formerOwners: previousOwners, toldAddresses: reportedAddresses,

@@ -277,13 +277,14 @@ public struct ClusterRouter: ~Copyable {
     /// Nothing is served under a new table until the serve lease has been read again.
     public mutating func install(
         _ next: ServeGate, _ own: OwnHandOffs, _ flushes: ClusterFlushes,
-        expectedBackups: BackupList? = nil
+        expectedBackups: BackupList? = nil, endedTokens: EndedTokens = EndedTokens()
     ) {
         if let expectedBackups { backups.expected.list = expectedBackups }
         var areCopied = false
         host.forEach(of: host.loop, among: host.loops) { if $0.learn(flushes) { areCopied = true } }
         if areCopied { host.notify(.flushedCopies) }
         guard next.table.epoch != forwarder.epoch else { return }
+        host.forEach(of: host.loop, among: host.loops) { $0.reject(endedTokens) }
         backups.expected.install(next.table, isFirst: gate == nil, at: now.instant)
         fills.reads.giveUpAll(&responder)
         forwarder.install(next.table, &responder)

@@ -36,7 +36,9 @@ struct HTTPConnection: Sendable {
     /// Serves the connection until it is closed.
     func serve(_ routes: Routes, _ logger: Logger) async {
         let address = channel.channel.remoteAddress?.ipAddress
-        let hosts = HostCheck(names: routes.node.httpHosts)
+        let hosts = HostCheck(
+            names: routes.node.httpHosts(
+                listeningAt: channel.channel.parent?.localAddress?.ipAddress))
         do {
             try await channel.executeThenClose { requests, responses in
                 do {

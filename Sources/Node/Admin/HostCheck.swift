@@ -2,7 +2,7 @@
 internal import NIOCore
 internal import NIOHTTP1
 
-/// Refuses malformed requests and, if names are configured, those for any other host name.
+/// Refuses malformed requests and, if it has names, those for any other host name.
 ///
 /// The names guard against DNS rebinding, in which a web page points its own name at this server
 /// to read the pages through the visitor's browser. An IP address cannot be used that way.

@@ -11,16 +11,19 @@ struct LoginCheck: Sendable {
 
     let node: NodeView
 
-    /// Returns the response that refuses a request, or nil if the request may proceed.
-    func refusal(of request: Request) async -> Response? {
-        guard node.asksForUsers, !Self.open.contains(request.path) else { return nil }
-        let isAdmitted = await withCheckedContinuation { continuation in
+    /// Returns the view of the node that a request's user gets, or nil if it is not admitted.
+    func view(for request: Request) async -> NodeView? {
+        guard node.asksForUsers, !Self.open.contains(request.path) else { return node }
+        return await withCheckedContinuation { continuation in
             node.judge(request.authorization, from: request.clientAddress) {
                 continuation.resume(returning: $0)
             }
         }
-        guard !isAdmitted else { return nil }
-        return Response.problem(
+    }
+
+    /// The response to a request that is not admitted.
+    static var refusal: Response {
+        Response.problem(
             .unauthorized, "log in with an --auth-file account that has the stats right",
             headers: ["WWW-Authenticate": "Basic realm=\"kiln\", charset=\"UTF-8\""])
     }

@@ -22,8 +22,10 @@ struct Routes: Sendable {
                 .methodNotAllowed, "only GET and HEAD are allowed", headers: ["Allow": "GET, HEAD"]
             )
         }
-        if let refusal = await LoginCheck(node: node).refusal(of: request) { return refusal }
-        return await page(for: request)
+        guard let view = await LoginCheck(node: node).view(for: request) else {
+            return LoginCheck.refusal
+        }
+        return await Routes(node: view, history: history, loop: loop).page(for: request)
     }
 
     private func page(for request: Request) async -> Response {
@@ -74,6 +76,7 @@ struct Routes: Sendable {
     // MARK: Querying the node
 
     private func answer(_ words: [String]) async -> Response {
+        if let objection = node.objection(to: words) { return .problem(.forbidden, objection) }
         let promise = loop.makePromise(of: UnspokenAnswer.self)
         let timer = loop.scheduleTask(in: Self.timeout) {
             promise.succeed { .unavailable("the node did not answer in time") }

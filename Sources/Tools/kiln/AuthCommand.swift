@@ -37,6 +37,9 @@ struct AuthCommand: ParsableCommand {
                 valueName: "text"))
         var prefix: String?
 
+        @Flag(help: "Let a user without a prefix use the keys under other users' prefixes.")
+        var allKeys = false
+
         @OptionGroup var keyOptions: KeyOptions
 
         @Option(help: ArgumentHelp("File whose first line is the password.", valueName: "path"))
@@ -55,10 +58,11 @@ struct AuthCommand: ParsableCommand {
                         + " \(Rights.allWords.joined(separator: ","))")
             }
             if prefix?.isEmpty == true { throw ValidationError("--prefix must not be empty") }
+            if allKeys, prefix != nil { throw ValidationError("give --prefix or --all-keys") }
         }
 
         func run() throws {
-            let prefix = try prefix.map(keyOptions.word)
+            let prefix = try allKeys ? "" : prefix.map(keyOptions.word)
             if prefix?.contains("*") == true {
                 printError("kiln: note: the * in --prefix is taken literally, not as a wildcard")
             }

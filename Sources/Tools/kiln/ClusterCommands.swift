@@ -180,8 +180,9 @@ struct ForgetCommand: ParsableCommand {
         commandName: "forget",
         abstract: "Remove a dead member that will not come back.",
         discussion: """
-            This frees the member's place among the voters. Use `kiln leave` to remove a live \
-            member. Requires a local connection or the admin right.
+            This frees the member's place among the voters. The machine cannot join again until \
+            its data directory is emptied. Use `kiln leave` to remove a live member. Requires a \
+            local connection or the admin right.
             """)
 
     @Argument(help: "The member's name.")

@@ -111,7 +111,8 @@ struct NetworkOptions: ParsableArguments {
     @Option(
         help: ArgumentHelp(
             "Serve the admin pages only under this host name, without a port, and under IP"
-                + " addresses. This prevents DNS rebinding. Can be repeated. (default: any name)",
+                + " addresses. This prevents DNS rebinding. Can be repeated. (default: localhost"
+                + " on a loopback address without logins, otherwise any name)",
             valueName: "name"))
     var httpHost: [String] = []
 

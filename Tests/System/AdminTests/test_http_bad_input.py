@@ -39,10 +39,10 @@ def test_only_reading_is_possible(method: str, server: Server) -> None:
 @pytest.mark.parametrize(
     ("request_head", "status", "connection"),
     [
-        (b"HTTP/1.1\r\nHost: x\r\nConnection: close", b"200", b"close"),
-        (b"HTTP/1.1\r\nHost: x\r\nConnection: Upgrade\r\nUpgrade: h2c", b"200", b"close"),
+        (b"HTTP/1.1\r\nHost: localhost\r\nConnection: close", b"200", b"close"),
+        (b"HTTP/1.1\r\nHost: localhost\r\nConnection: Upgrade\r\nUpgrade: h2c", b"200", b"close"),
         (b"HTTP/1.1\r\nConnection: close", b"400", b"close"),
-        (b"HTTP/1.1\r\nHost: x\r\nHost: y\r\nConnection: close", b"400", b"close"),
+        (b"HTTP/1.1\r\nHost: localhost\r\nHost: y\r\nConnection: close", b"400", b"close"),
         (b"HTTP/1.0", b"200", b"close"),
         (b"HTTP/1.0\r\nConnection: keep-alive", b"200", b"keep-alive"),
     ],
@@ -63,6 +63,8 @@ def test_host_names_can_be_limited() -> None:
         with contextlib.closing(connection):
             return connection.getresponse().status
 
+    with Server("kiln") as node:
+        assert [status(host) for host in ("localhost:31211", "127.0.0.1:1", "other.test")] == [200, 200, 421]
     with Server("kiln", "--http-host", "localhost", "--http-host", "Cache.test") as node:
         for host in ("localhost:31211", "cache.TEST", "127.0.0.1:1", "[::1]:31211"):
             assert status(host) == 200, host
@@ -83,12 +85,12 @@ def test_head_has_no_body(server: Server) -> None:
         b"\x00\x01\x02\r\n\r\n",
         b"GET / HTTP/9.9\r\n\r\n",
         b"get one\r\n\r\n",
-        b"GET /" + b"a" * 100_000 + b" HTTP/1.1\r\nHost: x\r\n\r\n",
+        b"GET /" + b"a" * 100_000 + b" HTTP/1.1\r\nHost: localhost\r\n\r\n",
         b"GET / HTTP/1.1\r\n" + b"".join(b"X-%d: y\r\n" % n for n in range(200)) + b"\r\n",
         b"GET / HTTP/1.1\r\nX: " + b"a" * 100_000 + b"\r\n\r\n",
-        b"GET / HTTP/1.1\r\nHost: x\r\nContent-Length: -1\r\n\r\n",
-        b"GET /api/v1/hotkeys?&&&=&=%&n HTTP/1.1\r\nHost: x\r\n\r\n",
-        b"GET //..//../etc/passwd HTTP/1.1\r\nHost: x\r\n\r\n",
+        b"GET / HTTP/1.1\r\nHost: localhost\r\nContent-Length: -1\r\n\r\n",
+        b"GET /api/v1/hotkeys?&&&=&=%&n HTTP/1.1\r\nHost: localhost\r\n\r\n",
+        b"GET //..//../etc/passwd HTTP/1.1\r\nHost: localhost\r\n\r\n",
     ],
 )
 def test_nonsense_is_refused(data: bytes, server: Server) -> None:
@@ -98,7 +100,7 @@ def test_nonsense_is_refused(data: bytes, server: Server) -> None:
 
 
 def test_requests_may_come_together(server: Server) -> None:
-    request = b"GET /healthz HTTP/1.1\r\nHost: x\r\n\r\n"
+    request = b"GET /healthz HTTP/1.1\r\nHost: localhost\r\n\r\n"
     assert talk(server, 10 * request).count(b"HTTP/1.1 200") == 10
 
 
@@ -128,7 +130,7 @@ def test_slow_clients_are_given_up(start_server: Callable[..., Server]) -> None:
     address = ("127.0.0.1", node.http_port)
     silent = socket.create_connection(address, 10)
     half = socket.create_connection(address, 10)
-    half.sendall(b"GET /metrics HTTP/1.1\r\nHost: x\r\n")
+    half.sendall(b"GET /metrics HTTP/1.1\r\nHost: localhost\r\n")
     # One that asks without end and never reads.
     deaf = socket.socket()
     deaf.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
@@ -137,7 +139,7 @@ def test_slow_clients_are_given_up(start_server: Callable[..., Server]) -> None:
     sent = 0
     try:
         for _ in range(20_000):
-            sent += deaf.send(b"GET /metrics HTTP/1.1\r\nHost: x\r\n\r\n")
+            sent += deaf.send(b"GET /metrics HTTP/1.1\r\nHost: localhost\r\n\r\n")
     except BlockingIOError:
         pass
     assert sent > 0

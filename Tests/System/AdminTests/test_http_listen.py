@@ -70,5 +70,5 @@ def test_off_is_off(start_server: Callable[..., Server]) -> None:
 def test_an_ipv6_address(start_server: Callable[..., Server]) -> None:
     node = start_server("--http-listen", "[::1]:0")
     with socket.create_connection(("::1", node.http_port), 10) as connection:
-        connection.sendall(b"GET /healthz HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n")
+        connection.sendall(b"GET /healthz HTTP/1.1\r\nHost: [::1]\r\nConnection: close\r\n\r\n")
         assert connection.recv(100).startswith(b"HTTP/1.1 200")

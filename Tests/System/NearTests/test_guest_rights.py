@@ -32,7 +32,7 @@ FORBIDDEN = {
 @pytest.mark.parametrize("account", FORBIDDEN)
 def test_it_refuses_what_the_owner_refuses_a_client(cluster, account):
     with cluster.guest(account) as guest:
-        guest.hold(cluster.nodes[0], f"shop:{account}", b"1")
+        guest.hold(cluster.nodes[0], f"{account}:1", b"1")
         for command in FORBIDDEN[account]:
             with cluster.log_in(account) as direct:
                 assert direct.ask_line(command + b"\r\n").startswith(b"CLIENT_ERROR"), command

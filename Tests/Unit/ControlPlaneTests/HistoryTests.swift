@@ -107,9 +107,47 @@ import Testing
         #expect(cluster["a"].answers[9] != nil)
         cluster.run(milliseconds: 60_000)
         for name in ["a", "b"] { #expect(cluster[name].instance.swim.member(dead) == nil) }
-        // It may come back all the same.
-        try cluster.start("c", .join(["a:21211"]), bootID: 2)
+    }
+
+    @Test("a forgotten node is told to stop, and a new one with its name joins")
+    func bansTheForgotten() throws {
+        var cluster = TestNodes()
+        cluster.settings.protocolVersion = Identity.protocolVersion
+        try cluster.start("a", .found(RingSettings()))
+        for name in ["b", "c"] { try cluster.start(name, .join(["a:21211"])) }
+        cluster.run(milliseconds: 6_000)
+        cluster.nodes["c"] = nil
         cluster.run(milliseconds: 15_000)
-        #expect(cluster.members("a").contains("c"))
+        cluster.step(.request(.forget(name: "c"), ticket: 9), on: "a")
+        cluster.run(milliseconds: 500)
+        let id = cluster["a"].instance.identity.cluster
+        try cluster.start("c", .join(["a:21211"]), bootID: 2, cluster: id)
+        cluster.run(milliseconds: 15_000)
+        #expect(cluster["c"].stop == .forgotten && !cluster.members("a").contains("c"))
+        cluster.empty("c")
+        try cluster.start("c", .join(["a:21211"]), bootID: 3)
+        cluster.run(milliseconds: 15_000)
+        #expect(cluster["c"].stop == nil && cluster.members("a").contains("c"))
+        #expect(cluster["b"].instance.state.forgotten.isEmpty)
+    }
+
+    @Test("a delayed flush outlives its leader, and an immediate one cancels it")
+    func runsADelayedFlush() throws {
+        var cluster = try TestNodes.cluster(["a", "b", "c"])
+        cluster.run(milliseconds: 6_000)
+        cluster.step(.request(.flushLater(seconds: .max), ticket: 1), on: "a")
+        cluster.step(.request(.flush, ticket: 2), on: "a")
+        cluster.run(milliseconds: 500)
+        #expect(cluster["b"].instance.state.delayedFlush == nil)
+        cluster.step(.request(.flushLater(seconds: 20), ticket: 3), on: "a")
+        cluster.run(milliseconds: 500)
+        cluster.nodes["a"] = nil
+        cluster.run(milliseconds: 19_000)
+        let epoch = try #require(cluster["b"].instance.topology).epoch
+        #expect(cluster["b"].instance.state.delayedFlush != nil)
+        cluster.run(milliseconds: 1_000)
+        let records = try #require(cluster["b"].instance.topology).records
+        #expect(records.allSatisfy { $0.minVersion.epoch > epoch })
+        #expect(cluster["b"].instance.state.delayedFlush == nil)
     }
 }

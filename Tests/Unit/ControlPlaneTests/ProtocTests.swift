@@ -32,6 +32,8 @@ import Testing
             .steer(.drain(.init(Member.id(ofName: "a"), bootID: 1))),
             .steer(.weigh(.init(Member.id(ofName: "a"), 3))),
             .admit(member("d")), .remove(Member.id(ofName: "d"), bootID: 1, .died),
+            .admit(member("e")), .remove(Member.id(ofName: "e"), bootID: 1, .forgotten),
+            .flushLater(DelayedFlush(seconds: 5, unixMilliseconds: 6)),
             .admit(member("c")), .backUp(adding: [], removing: [[2]]),
             .backUpSessions(adding: [[1]], removing: []),
         ] as [Command] { _ = state.apply(command) }
@@ -65,8 +67,11 @@ import Testing
         }
         var request = LeaseRequest.blank
         request.testimony = Testimony(epoch: 1, accused: [NodeID(2)], confirmedEpoch: 3)
+        request.isNew = true
+        var response = LeaseResponse.blank
+        response.isForgotten = true
         let aboutWitnesses: [Message.Body] = [
-            .leaseRequest(request),
+            .leaseRequest(request), .leaseResponse(response),
             .witnessRequest(
                 WitnessRequest(clock: 1, installedEpoch: 2, listEpoch: 3, isOverStream: true)),
             .witnessAnswer(
@@ -85,6 +90,7 @@ import Testing
             .discardItems(ClientAddress(member("b"), isOpen: true), .auto, hidingAt: NodeID(7)),
             .discardAll(keysOf: member("b"), returned: [member("c")]), .raiseGuestLimit,
             .discardAll(keysOf: member("b"), returned: []), .directClients(at: NodeID(7)),
+            .flushLater(DelayedFlush(seconds: 5, unixMilliseconds: 6)),
         ]
         let aboutBackups: [Command] = [
             .backUp(adding: [[1]], removing: [[2]]),
@@ -109,7 +115,7 @@ import Testing
         let copy = try schema.pass(state.protobuf, as: "CoordinatorState")
         #expect(try CoordinatorState(snapshot: copy) == state)
         var identity = Identity(name: "n", cluster: 5, bootID: 6, incarnation: 7)
-        identity.isVoteVoid = true
+        (identity.isVoteVoid, identity.isNew) = (true, true)
         let content = Array(
             identity.framed.dropFirst(RecordFrame.headBytes).dropLast(RecordFrame.footBytes))
         let framed = RecordFrame.encode(try schema.pass(content, as: "Identity"))

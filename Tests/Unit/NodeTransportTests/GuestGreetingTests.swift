@@ -25,7 +25,8 @@ import Testing
         _ = bound.admits(try Topology(founding: [owner], ring: ring), of: 7)
         #expect(try GuestBound(protobuf: schema.pass(bound.protobuf, as: "GuestBound")) == bound)
         let welcome = GuestWelcome(
-            cluster: 1, node: NodeID(2), rights: 200, prefix: [97], settings: .fullest)
+            cluster: 1, node: NodeID(2), rights: 200,
+            keys: KeyScope(prefix: [97], excluded: [[98], [99]]), settings: .fullest)
         #expect(welcome.protobuf.count <= GuestWelcome.byteLimit)
         let bytes = try schema.pass(welcome.protobuf, as: "GuestWelcome")
         #expect(try GuestWelcome(protobuf: bytes) == welcome)

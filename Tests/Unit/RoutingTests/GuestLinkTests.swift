@@ -18,7 +18,7 @@ import Testing
 
     private static func admit(to bench: Bench) -> ConnectionNumber {
         var pass = GuestPass(isLeaseLink: true)
-        pass.prefix = Array("a:".utf8)
+        pass.keys.prefix = Array("a:".utf8)
         let link = bench.connect(isPeer: true)
         bench.router.admit(Bench.member(9).id, pass, over: link)
         _ = bench.frames(over: link)
@@ -67,6 +67,34 @@ import Testing
         bench.router.handleMail(.ownHotKeys([Array("a:1".utf8), Array("b:1".utf8)]))
         let expected = CoherenceMessage.HotKey(hash: bench.hash("a:1"), holders: [guest])
         #expect(try Bench.messages(in: bench.frames(over: link)) == [.hotKeys([expected])])
+    }
+
+    @Test(arguments: [
+        KeyScope(prefix: Array("shop:".utf8)), KeyScope(excluded: [Array("b".utf8)]),
+    ])
+    func aTableHidesOtherPrefixesAndPlacesOwnKeysAlike(keys: KeyScope) throws {
+        let prefixes = ["shop:", "blog:secret:", "blog:hidden:", "shop:cart:", "s", "bank:"]
+            .map { Array($0.utf8) }
+        let function = try PositionFunction(
+            prefixes.map { ClientRule(.crc32, .modulo($0.count), prefix: $0) })
+        var ring = RingSettings()
+        ring.backups = BackupList(prefixes)
+        let owner = Bench.member(1)
+        let table = try Topology(founding: [owner], ring: ring)
+        let followed = try #require(
+            try table.following(function, .none))
+        let bytes = followed.protobuf(masking: keys.foreignLength)
+        for word in ["secret", "hidden", "blog", "bank"] {
+            #expect(!bytes.indices.contains { bytes[$0...].starts(with: word.utf8) }, "\(word)")
+        }
+        let masked = try Topology(protobuf: bytes)
+        let seen = masked.crossing?.function ?? masked.function
+        for key in ["shop:1", "shop:cart:2"].map({ Array($0.utf8) }) {
+            let hash = KeyHash(of: key.span.bytes)
+            let positions = [seen, function].map { $0.position(of: key.span.bytes, hash) }
+            let isBackedUp = masked.ring.backups.contains(key.span.bytes)
+            #expect(positions[0] == positions[1] && isBackedUp)
+        }
     }
 
     @Test func aLinkThatIsNotReadGetsNoMoreMessages() {

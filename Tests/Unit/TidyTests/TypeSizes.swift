@@ -7,7 +7,7 @@ enum TypeSizes {
         "CacheNode.DataLoop": 30,
         "CacheNode.NodeConfiguration": 47,
         "CacheNode.NodeShared": 35,
-        "ControlPlane.ControlPlaneInstance": 49,
+        "ControlPlane.ControlPlaneInstance": 48,
         "ControlPlane.ControlPlaneSettings": 28,
         "DataPlane.HandOffSource": 23,
         "DataPlane.ShardCounters": 21,

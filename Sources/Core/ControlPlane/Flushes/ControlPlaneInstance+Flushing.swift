@@ -81,7 +81,7 @@ extension ControlPlaneInstance {
         guard next.flushes != state.flushes, let topology = next.topology else { return outcome }
         noteFlushGap(before: next.flushes)
         state = next
-        effects.append(.install(TableUpdate(topology, flushes: knownFlushes)))
+        effects.append(.install(update(to: topology)))
         if case .changed = outcome, !prefixes.isEmpty {
             effects.append(.happened(.flushed(prefixes), time))
         }

@@ -17,7 +17,7 @@ extension ControlPlaneInstance {
     /// Returns true unless stopped nodes give up their votes, or an operator has removed this one.
     func isExpectedBack(_ node: NodeID) -> Bool {
         settings.stop.keepsVote && !state.addresses.retired.contains(node)
-            && !forgotten.contains(node)
+            && !state.forgotten.contains(node)
             && !(node == id && isRetiring)
     }
 

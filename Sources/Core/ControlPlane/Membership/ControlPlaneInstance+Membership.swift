@@ -82,7 +82,7 @@ extension ControlPlaneInstance {
             settled.begin(at: topology)
             // A new cluster has no previous owners to wait for, so the founder may serve at once.
             settled.learn(topology.epoch)
-            effects.append(.install(TableUpdate(topology, flushes: knownFlushes)))
+            effects.append(.install(update(to: topology)))
         }
     }
 
@@ -199,7 +199,7 @@ extension ControlPlaneInstance {
             effects.append(.sendStream(self.message(.swim(message)), to: address))
         case .memberChanged(let member):
             noteMember(member, &effects)
-            if forgotten.contains(member.id) { forgetDead(member.id) }
+            if state.forgotten.contains(member.id) { forgetDead(member.id) }
             if member.status == .suspect || member.status == .dead {
                 forgetLostNearMember(member.id, bootID: member.bootID)
             }
@@ -223,15 +223,25 @@ extension ControlPlaneInstance {
     /// Removes a member from gossip after `kiln forget`.
     ///
     /// A member that is still only suspected is forgotten when it is declared dead.
-    mutating func forget(_ node: NodeID) {
-        forgetDead(node)
-        guard !forgotten.contains(node) else { return }
-        if forgotten.count >= settings.requestLimit { forgotten.removeFirst() }
-        forgotten.append(node)
+    mutating func forgetDead(_ node: NodeID) {
+        if swim.member(node)?.status.isLive == false { removeFromGossip(node) }
     }
 
-    private mutating func forgetDead(_ node: NodeID) {
-        if swim.member(node)?.status.isLive == false { removeFromGossip(node) }
+    /// Returns true if only a node that has never been a member may join under this name.
+    ///
+    /// A node of 0.5.0 cannot say whether it has been one, and is admitted.
+    func isForgotten(_ node: NodeID) -> Bool {
+        state.forgotten.contains(node)
+            && swim.member(node)?.metadata.protocolVersion ?? .max >= Identity.protocolVersion
+    }
+
+    /// Stores that this node has become a member, so that `kiln forget` bans its data directory.
+    mutating func recordAdmission(_ effects: inout [Effect]) {
+        guard identity.isNew, state.topology?.lists(id, bootID: identity.bootID) == true else {
+            return
+        }
+        identity.isNew = false
+        effects.append(.remember(storedIdentity))
     }
 
     mutating func removeFromGossip(_ node: NodeID) {

@@ -191,7 +191,7 @@ extension ControlPlaneInstance {
             if isStillLeaving(member, at: now) { return raft.configuration.voters.contains(member) }
             let status = swim.member(member)?.status
             if status == .left || hasDeparted(member) { return true }
-            if forgotten.contains(member), status != .alive { return true }
+            if state.forgotten.contains(member), status != .alive { return true }
             return raft.configuration.learners.contains(member)
                 && (status == nil || status == .dead)
         }

@@ -6,6 +6,9 @@ import Raft
 
 /// A node's name, cluster and boot ID.
 public struct Identity: Equatable, Sendable {
+    /// The peer protocol version from which a node reports ``isNew``.
+    static let protocolVersion: UInt16 = 26
+
     /// The unique name, from which the node's ID is derived.
     public var name: String
     /// The cluster's ID; 0 until the node has joined one.
@@ -20,6 +23,8 @@ public struct Identity: Equatable, Sendable {
     /// The node may not vote until a leader has confirmed that it is not a voter and it has caught
     /// up with that leader's log.
     public var isVoteVoid = false
+    /// True until a routing table has listed a process with this identity.
+    public var isNew = false
 
     /// The node's ID.
     public var id: NodeID { Member.id(ofName: name) }
@@ -42,6 +47,7 @@ extension Identity: ProtobufMessage {
         try fields.varint(3, &bootID)
         try fields.varint(4, &incarnation)
         try fields.bool(5, &isVoteVoid)
+        try fields.bool(6, &isNew)
     }
 
     /// The identity as the bytes of a file, framed like a record of the log.

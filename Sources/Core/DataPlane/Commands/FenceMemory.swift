@@ -20,6 +20,8 @@ struct FenceMemory {
     /// If a key's own token is unknown, a write with a token below this floor is rejected, because
     /// it may come from a previous lock holder.
     private(set) var floor: UInt64 = 0
+    /// The tokens that a key's previous owner may have seen superseded.
+    var ended = EndedTokens()
 
     /// The number of keys remembered.
     var count: Int { tokens.count }

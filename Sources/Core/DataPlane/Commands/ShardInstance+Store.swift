@@ -1,5 +1,6 @@
 // The storage commands (set, add, replace, append, prepend, cas and ms), which share one code path.
 import MemcacheProtocol
+import Placement
 import Primitives
 import Storage
 
@@ -139,7 +140,7 @@ extension ShardInstance {
         }
     }
 
-    /// Records a fencing token and returns true, unless the key has already seen a higher token.
+    /// Records a fencing token and returns true, unless the key may have seen a higher token.
     private mutating func admits(
         _ token: UInt64, _ key: RawSpan, _ hash: KeyHash, _ now: Moment
     ) -> Bool {
@@ -149,7 +150,8 @@ extension ShardInstance {
                 store.attributes(of: $0).fence
             } ?? 0
         let highest = max(own, fences.highest(hash.value, isOnItem: own > 0))
-        guard token >= highest || !fences.isChecked else { return false }
+        let isCurrent = token >= highest && !fences.ended.contains(token)
+        guard isCurrent || !fences.isChecked else { return false }
         fences.record(hash.value, token)
         return true
     }

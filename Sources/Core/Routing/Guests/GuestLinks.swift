@@ -6,7 +6,7 @@
 // 2. A closed link ends no session, because programs may still read the guest's memory.
 // 3. An empty `table` frame announces a new table, and asks for one. A guest's first table comes
 //    from a node with a serve lease.
-// 4. A guest hears only of the hot keys that it may copy.
+// 4. A guest hears only of the hot keys that it may copy, and of the prefixes of its own keys.
 public import Coherence
 public import DataPlane
 import Placement
@@ -23,7 +23,7 @@ struct GuestLinks {
 
     struct Link {
         let guest: NodeID
-        let pass: GuestPass
+        var pass: GuestPass
         /// The renewals of the second that lasts until `end`.
         var renewals = (count: 0, end: Instant.distantPast)
         /// The last table that was sent, and the time from which it is sent again.
@@ -47,8 +47,8 @@ struct GuestLinks {
     fileprivate(set) var bounds: [NodeID: UInt64] = [:]
     /// This node's hot and pinned keys.
     var hotKeys: [[UInt8]] = []
-    /// The installed table, once a guest has asked for it.
-    var encodedTable: [UInt8]?
+    /// The installed table as the last guest that asked for it may see it.
+    var encodedTable: (keys: KeyScope, bytes: [UInt8])?
 
     var leaseLinks: [ConnectionNumber] { links.filter(\.value.pass.isLeaseLink).keys.sorted() }
 
@@ -104,6 +104,11 @@ extension ClusterRouter {
         if pass.isLeaseLink {
             guests.announceHotKeys(over: link, of: forwarder.id, epoch: epoch, &responder)
         }
+    }
+
+    /// Changes the keys that a guest may use over a link.
+    public mutating func limit(_ link: ConnectionNumber, to keys: KeyScope) {
+        guests.links[link]?.pass.keys = keys
     }
 
     /// Returns true if the rest of a guest's request must be skipped, to bound its reply's memory.
@@ -166,14 +171,15 @@ extension ClusterRouter {
     mutating func sendTable(
         after epoch: UInt64, over connection: ConnectionNumber, into output: inout ByteWriter
     ) throws(PeerFrameError) {
-        guard guests.links[connection] != nil else { throw .unasked }
+        guard let keys = guests.links[connection]?.pass.keys else { throw .unasked }
         guard let table = forwarder.table, epoch > 0 || now.instant < host.lease.end else {
             return PeerFrame(.table, epoch: 0).encode(into: &output)
         }
         guard guests.links[connection]?.admitTable(table.epoch, at: now.instant) == true
         else { return }
-        let bytes = guests.encodedTable ?? table.topology.protobuf
-        guests.encodedTable = bytes
+        let known = guests.encodedTable.flatMap { $0.keys == keys ? $0.bytes : nil }
+        let bytes = known ?? table.topology.protobuf(masking: keys.foreignLength)
+        guests.encodedTable = (keys, bytes)
         PeerFrame(.table, epoch: table.epoch).encode(with: bytes, into: &output)
     }
 }

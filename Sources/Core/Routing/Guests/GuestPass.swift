@@ -16,8 +16,8 @@ public struct GuestPass: Equatable, Sendable {
 
     /// True for the link that carries the guest's read lease.
     public let isLeaseLink: Bool
-    /// The prefix of the account's keys.
-    public var prefix: [UInt8] = []
+    /// The account's keys.
+    public var keys = KeyScope()
     /// True if the account may read.
     public var mayRead = true
     /// True if the account may keep copies of what it reads.
@@ -30,7 +30,7 @@ public struct GuestPass: Equatable, Sendable {
 
     /// Returns true if the guest may have a copy of a key.
     public func allowsCopy(of key: [UInt8]) -> Bool {
-        mayRead && mayCopy && key.starts(with: prefix)
+        mayRead && mayCopy && keys.contains(key)
     }
 
     /// Returns true if a guest may send a frame, so that it is worth receiving.
@@ -72,7 +72,7 @@ public struct GuestPass: Equatable, Sendable {
             release.reads = min(release.reads, Self.readLimit)
             return .release(release)
         case .fetch(let fetch) where allowsCopy(of: fetch.key): return body
-        case .fillOfKeyAwaited(let key) where mayRead && key.starts(with: prefix):
+        case .fillOfKeyAwaited(let key) where mayRead && keys.contains(key):
             return .fillAwaited(KeyHash(of: key.span.bytes))
         case .heat(let heat):
             let keys = heat.keys.filter { !$0.key.isEmpty && allowsCopy(of: $0.key) }

@@ -96,7 +96,7 @@ function showKeys(answer) {
   if (focused !== document.activeElement && body.contains(focused)) focused.focus({ preventScroll: true });
   for (const row of wanted) if (row.details) explain(row);
 
-  const hot = answer.hot_keys.filter((key) => key.state === "hot").length;
+  const hot = answer.hot_keys.filter((key) => key.state.endsWith("hot")).length;
   byId("keys").hidden = wanted.length === 0;
   byId("no-keys").hidden = wanted.length > 0;
   write(byId("no-keys"), "No key is requested often enough to be listed.");

@@ -158,6 +158,8 @@ function showEvents(answer) {
   const list = byId("events");
   const text = shown.map((event) => event.time_unix_s + event.text).join("\n");
   byId("no-events").hidden = shown.length > 0;
+  byId("no-events").dataset.usual ??= byId("no-events").textContent;
+  write(byId("no-events"), sentence(answer.problem) || byId("no-events").dataset.usual);
   if (list.dataset.text === text) return;
   list.dataset.text = text;
   list.replaceChildren(...shown.map((event) => make("li", "", make("time", "", moment(event.time_unix_s)), make("span", "", event.text))));

@@ -86,7 +86,8 @@ async function update() {
   try {
     const isSlow = round % 3 === 0;
     const [status, overview, history, keys, events, plan, members, ring, usage] = await Promise.all([
-      ask("status"), ask("cluster"), ask(`history?after=${state.after}`), ask("hotkeys?n=25").catch((error) => error), ask("events"),
+      ask("status"), ask("cluster"), ask(`history?after=${state.after}`), ask("hotkeys?n=25").catch((error) => error), 
+      ask("events").catch((error) => ({ events: [], problem: error.message })),
       ask("rebalance").catch(() => null),
       isSlow ? ask("members") : null, isSlow ? ask("ring") : null, isSlow ? askForUsage() : null,
     ]);

@@ -70,11 +70,13 @@ extension ServerAnswer {
         guard let includesItems = Self.includesItems(classes) else {
             return text.append(ReplyText.badClass)
         }
-        guard let ticket = beginDump(listsKeys: includesItems) else { return }
+        guard let keys = listableKeys(), let ticket = beginDump(listsKeys: includesItems) else {
+            return
+        }
         text.append(ReplyText.ok)
         rest = .stream(
             DumpStream(
-                listing, ticket, under: visiblePrefix, limit: includesItems ? .max : 0))
+                listing, ticket, of: keys, limit: includesItems ? .max : 0))
     }
 
     /// Returns the ticket for a dump, or else replies with an error and returns nil.
@@ -111,6 +113,7 @@ extension ServerAnswer {
         guard !shared.live.clients.current.refusesWatching else {
             return text.append(ReplyText.watchNotAllowed)
         }
+        guard listableKeys(needsAll: true) != nil else { return }
         var interest: WatchInterest = []
         for word in words {
             guard let kind = WatchInterest(word: word) else {

@@ -5,6 +5,7 @@ internal import NodeControl
 internal import NodeTransport
 internal import NodeViews
 internal import Primitives
+internal import Routing
 
 extension ServerAnswer {
     /// Answers `VALUE kiln 0 <bytes>`, the JSON and `END`, or one error line.
@@ -14,6 +15,9 @@ extension ServerAnswer {
             NodeVerb(of: words) != nil
         {
             return refuse("\(words[0]): write bytes that are no UTF-8 as %XX")
+        }
+        guard shared.mayShow(words, to: limits) else {
+            return refuse("\(words[0]): \(NodeShared.hiddenNames)")
         }
         if let access = shared.cluster?.guest, answerAsGuest(access) { return }
         switch words.first {
@@ -34,6 +38,9 @@ extension ServerAnswer {
         case "usage": answerUsage()
         case "discard-absent" where words.count == 1:
             guard let cluster = shared.cluster else { return askCluster() }
+            guard limits?.keys.isAll != false else {
+                return refuse("discard-absent: this user may not delete all keys")
+            }
             answer(AbsentItemsAnswer.discard(in: shared.shards.access, of: cluster))
         case "restart" where words.dropFirst().first != "member":
             text.append(text: restartAnswer.text)
@@ -94,7 +101,7 @@ extension ServerAnswer {
         guard shared.hotKeys.ask(request) else {
             return text.append("SERVER_ERROR kiln: too many questions, ask again\r\n")
         }
-        rest = .stream(HotKeyStream(verb, request))
+        rest = .stream(HotKeyStream(verb, request, showsKeys: limits?.readsAll != false))
     }
 
     // MARK: why
@@ -128,12 +135,11 @@ extension ServerAnswer {
     /// Answers `kiln usage [PREFIX]`.
     private mutating func answerUsage() {
         if let problem = shared.whyUsageIsUnknown { return refuse(problem) }
-        let own = visiblePrefix
+        let own = limits?.prefix ?? []
         let asked = words.count < 2 ? own : UsageAnswer.prefix(words[1])
         guard words.count <= 2, let asked else {
             return refuse("usage: one prefix of at most 250 bytes, percent-encoded")
         }
-        guard asked.starts(with: own) else { return refuse("usage: your keys have another prefix") }
         guard shared.cluster?.guest == nil else {
             let prefix = words.count == 2 ? [words[1]] : own.isEmpty ? [] : [percentEncoded(own)]
             return rest = .question(.verb(["usage"] + prefix, mayChange: false))

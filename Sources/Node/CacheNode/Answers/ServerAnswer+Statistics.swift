@@ -19,7 +19,7 @@ struct StatisticsBaseline: Sendable {
 
 extension ServerAnswer {
     mutating func answerStatistics() {
-        let visible = visiblePrefix
+        let visible = limits?.rights.contains(.stats) == false ? limits?.prefix ?? [] : []
         switch words.first {
         case nil where !visible.isEmpty: appendOwnStatistics(visible)
         case nil: appendGeneralStatistics()
@@ -27,7 +27,8 @@ extension ServerAnswer {
         case "items": appendItemStatistics()
         case "slabs": appendSlabStatistics()
         case "latency": appendLatencies()
-        case "hotkeys": appendHotKeys()
+        case "hotkeys":
+            if shared.hotKeys.redactsKeys || listableKeys(needsAll: true) != nil { appendHotKeys() }
         case "security": text.append(text: shared.transition.statistics(shared, at: now.second))
         case "cluster" where shared.cluster == nil:
             text.append("STAT cluster_enabled 0\r\nEND\r\n")
@@ -82,7 +83,7 @@ extension ServerAnswer {
             shared.applyWatching()
             text.append(ReplyText.ok)
         case "dump":
-            shared.prefixes.dump(into: &text, under: visiblePrefix)
+            if let keys = listableKeys() { shared.prefixes.dump(into: &text, of: keys) }
         default:
             text.append(ReplyText.statsDetailUsage)
         }
@@ -118,10 +119,10 @@ extension ServerAnswer {
         }
         guard itemClass < ItemClass.limit else { return text.append(ReplyText.illegalSlab) }
         guard itemClass == ItemClass.only else { return text.append(ReplyText.end) }
-        guard let ticket = beginDump() else { return }
+        guard let keys = listableKeys(), let ticket = beginDump() else { return }
         rest = .stream(
             DumpStream(
-                .cachedump, ticket, under: visiblePrefix, limit: limit == 0 ? .max : Int(limit),
+                .cachedump, ticket, of: keys, limit: limit == 0 ? .max : Int(limit),
                 bytes: Self.cachedumpBytes))
     }
 

@@ -2,6 +2,7 @@
 internal import MemcacheProtocol
 internal import NodeControl
 internal import Primitives
+internal import Routing
 internal import Synchronization
 
 /// The reply to a command about the node itself, which the event loop then sends.
@@ -28,11 +29,20 @@ struct ServerAnswer: ~Copyable {
     let words: [String]
     var text = ByteWriter(capacity: 4096)
     var rest: Rest?
-    /// True if `stats detail` is disabled, so ``text`` is an error.
+    /// True if the command was refused, so ``text`` is an error.
     var isRefused = false
 
-    /// The prefix of the keys that the client may see.
-    var visiblePrefix: [UInt8] { client.state.access.limits?.visiblePrefix ?? [] }
+    /// The client's account, if that has restrictions.
+    var limits: Account? { client.state.access.limits }
+
+    /// Returns the keys that the client may list, or else replies with an error and returns nil.
+    mutating func listableKeys(needsAll: Bool = false) -> KeyScope? {
+        guard let limits else { return KeyScope() }
+        if needsAll ? limits.readsAll : limits.rights.contains(.read) { return limits.keys }
+        text.append(text: "CLIENT_ERROR \(NodeShared.hiddenNames)\r\n")
+        isRefused = true
+        return nil
+    }
 
     init(
         to command: Command, _ words: [String], of client: ConnectionPointer, _ shared: NodeShared,

@@ -397,7 +397,7 @@ struct ClientAccess {
     /// in memory.
     fileprivate(set) var account: Account? {
         didSet {
-            limits = account?.isLimited == true ? account : nil
+            limits = account?.isLimited == true || account?.keys.isAll == false ? account : nil
             needsPermissionCheck = isAlwaysChecked
             (region, regionGeneration) = (nil, -1)
         }

@@ -44,7 +44,10 @@ extension LoopClients {
             let stream = connection.state.stream?.pointee
             let isWatching = stream is WatchStream || stream is DumpStream
             let isKept = !connection.state.access.hasRegion || region(of: connection) != nil
-            if let successor, isKept, !isWatching || successor.rights.contains(.stats) {
+            let seesTheSame =
+                successor?.keys == account.keys
+                && successor?.rights.contains([.read, .stats]) == true
+            if let successor, isKept, !isWatching || seesTheSame {
                 connection.state.admit(successor)
             } else {
                 close(connection, &router)

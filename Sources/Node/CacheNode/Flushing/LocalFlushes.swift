@@ -1,11 +1,14 @@
 // The flushes that a node runs without the control plane, and the timer of a delayed `flush_all`.
 internal import DataPlane
+internal import NodeControl
 internal import NodeMemory
 internal import NodeTransport
 internal import Primitives
 internal import Synchronization
 
-/// Flushes a standalone node's shards, and keeps the deadline of any node's delayed flush.
+/// Flushes a standalone node's shards, and keeps the deadline of its delayed flush.
+///
+/// A cluster keeps that deadline in its log, once none of its members runs 0.5.0.
 final class LocalFlushes: Sendable {
     private let shards: ShardTable
     /// The time at which a delayed flush is due, in nanoseconds of the node's clock; 0 for none.
@@ -47,7 +50,7 @@ final class LocalFlushes: Sendable {
 
     /// Schedules a delayed flush, replacing any earlier schedule as memcached does.
     func schedule(after exptime: Int64, from now: ClockReading) {
-        let seconds = exptime > Self.relativeSeconds ? max(0, exptime - now.unixSeconds) : exptime
+        let seconds = Self.seconds(until: exptime, from: now)
         let (distance, overflow) = seconds.multipliedReportingOverflow(by: 1_000_000_000)
         let due = overflow ? Int64.max : now.instant.nanoseconds &+ min(distance, Int64.max / 2)
         lock.withLock { _ in
@@ -56,8 +59,10 @@ final class LocalFlushes: Sendable {
         }
     }
 
-    /// The longest relative time; larger values are Unix timestamps.
-    private static let relativeSeconds: Int64 = 60 * 60 * 24 * 30
+    /// Returns the delay that the argument of `flush_all` stands for.
+    static func seconds(until exptime: Int64, from now: ClockReading) -> Int64 {
+        exptime > ControlQuery.longestDelay ? max(0, exptime - now.unixSeconds) : exptime
+    }
 
     /// Returns true if a delayed flush is due, and clears its deadline so that it runs only once.
     func takeDue(at now: ClockReading) -> Bool {

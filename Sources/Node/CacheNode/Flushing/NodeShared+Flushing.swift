@@ -1,5 +1,6 @@
-// The permission check for prefix flushes.
+// The permission check for flushes.
 internal import NodeTransport
+internal import Routing
 
 extension NodeShared {
     /// True if clients may flush through this node.
@@ -13,8 +14,13 @@ extension NodeShared {
             return "flushes are switched off on this node (-F)"
         }
         guard allowsFlushes else { return "flushes are switched off on the keys' owners (-F)" }
-        guard let limits = client.state.access.narrowestLimits else { return nil }
-        guard limits.rights.contains(.flush) else { return "this user may not flush" }
-        return prefix.starts(with: limits.prefix) ? nil : "your keys have another prefix"
+        for case let limits? in [client.state.access.limits, client.state.access.guestLimits] {
+            guard limits.rights.contains(.flush) else { return "this user may not flush" }
+            guard prefix.starts(with: limits.prefix) else { return "your keys have another prefix" }
+            guard limits.keys.covers(prefix) else {
+                return "this would delete another account's keys: give this account a prefix too"
+            }
+        }
+        return nil
     }
 }

@@ -11,7 +11,7 @@ internal import Synchronization
 
 /// The terms on which a guest's link was accepted.
 final class AcceptedGuest {
-    let pass: GuestPass
+    var pass: GuestPass
     let greeting: GuestGreeting
     let welcome: GuestWelcome
 
@@ -35,7 +35,7 @@ extension LoopClients {
         else { return reply.bytes.append("CLIENT_ERROR kiln: guest is for near nodes\r\n") }
         let account = connection.state.access.account
         let welcome = shared.welcome(for: account, greeting)
-        if let error = objection(to: greeting, welcome, router.table) {
+        if let error = objection(to: greeting, account, router.table) {
             return reply.bytes.append(text: error.text)
         }
         reply.bytes.append("OK\r\n")
@@ -50,7 +50,7 @@ extension LoopClients {
         var pass = GuestPass(isLeaseLink: greeting.purpose == .leases)
         let rights = Rights(rawValue: welcome.rights)
         (pass.mayRead, pass.mayCopy) = (rights.contains(.read), rights.contains(.near))
-        (pass.prefix, pass.bound) = (welcome.prefix, greeting.bound)
+        (pass.keys, pass.bound) = (account?.keys ?? KeyScope(), greeting.bound)
         memory.addUnreadBytes(router.disconnect(&connection.pointee.routing))
         // A link's buffer does not count towards the clients' limit.
         noteInput(connection)
@@ -81,7 +81,7 @@ extension LoopClients {
     }
 
     private func objection(
-        to greeting: GuestGreeting, _ welcome: GuestWelcome, _ table: RoutingTable?
+        to greeting: GuestGreeting, _ account: Account?, _ table: RoutingTable?
     ) -> ControlAnswer? {
         guard let cluster = shared.cluster else {
             return .refused(
@@ -98,7 +98,7 @@ extension LoopClients {
             return .refused("that ID is a member's")
         }
         if greeting.purpose == .tunnel { return objection(toTunnelTo: greeting.tunnelEnd, table) }
-        let seesKeys = welcome.prefix.isEmpty || Rights(rawValue: welcome.rights).contains(.stats)
+        let seesKeys = account.map { $0.keys.isAll || $0.rights.contains(.stats) } ?? true
         guard table.placement.hasRanges, !seesKeys else { return nil }
         return .refused("with range placement, the account of a near node needs the right stats")
     }
@@ -106,12 +106,25 @@ extension LoopClients {
     /// Closes the links whose terms have changed, or whose guest has gone silent.
     mutating func reviewGuests(_ router: inout ClusterRouter) {
         guard router.hasGuests else { return }
+        var hasNewKeys = false
         for connection in all {
             guard let guest = connection.pointee.guest else { continue }
-            let welcome = shared.welcome(for: connection.state.access.account, guest.greeting)
+            let (account, known) = (connection.state.access.account, guest.pass.keys)
+            var welcome = shared.welcome(for: account, guest.greeting)
+            if let keys = account?.keys, keys != known {
+                guest.pass.keys = keys
+                router.limit(router.queue(of: connection), to: keys)
+                hasNewKeys =
+                    hasNewKeys || keys.prefix != known.prefix
+                    || !known.excluded.allSatisfy(keys.excluded.contains)
+            }
+            // Requests in flight must not fail because another account was added.
+            if !guest.pass.isLeaseLink { welcome.keys.excluded = guest.welcome.keys.excluded }
             let isSilent = now.second > connection.state.lastActiveSecond + Self.guestTimeoutSeconds
             if isSilent || guest.welcome != welcome { close(connection, &router) }
         }
+        // A guest's table hides the prefixes of keys that it may now use.
+        if hasNewKeys { shared.cluster?.post(.request(ControlRequest(.newEpoch, loop: nil))) }
         closeGuestsHoldingInput(&router)
     }
 
@@ -129,12 +142,12 @@ extension LoopClients {
     mutating func reviewGuestAccount() {
         guard let welcome = shared.cluster?.guest?.welcome.withLock({ $0 }) else { return }
         let rights = Rights(rawValue: welcome.rights)
-        let isLimited = !welcome.prefix.isEmpty || !rights.isSuperset(of: .onItems)
+        let isLimited = !welcome.keys.isAll || !rights.isSuperset(of: .onItems)
         let known = encryption.guestAccount
-        guard isLimited ? known?.rights != rights || known?.prefix != welcome.prefix : known != nil
+        guard isLimited ? known?.rights != rights || known?.keys != welcome.keys : known != nil
         else { return }
         let account = Account(
-            name: [], secret: .plain(code: []), rights: rights, prefix: welcome.prefix)
+            name: [], secret: .plain(code: []), rights: rights, keys: welcome.keys)
         encryption.guestAccount = isLimited ? account : nil
         for connection in all { connection.state.limit(to: encryption.guestAccount) }
     }
@@ -147,7 +160,8 @@ extension NodeShared {
         welcome.cluster = cluster.clusterID.load(ordering: .acquiring)
         welcome.node = cluster.member.id
         welcome.rights = (account?.rights ?? .usual).rawValue
-        welcome.prefix = account?.prefix ?? []
+        welcome.keys = account?.keys ?? KeyScope()
+        if greeting.version < PeerVersions.callers { welcome.keys.excluded = [] }
         if greeting.version < PeerVersions.nearSettings {
             // The previous release reads the settings of every link, and only a short welcome.
             welcome.settings = live.clients.current

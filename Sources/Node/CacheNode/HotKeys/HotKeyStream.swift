@@ -26,12 +26,15 @@ struct HotKeyStream: ReplyStream {
 
     private let verb: Verb
     private let request: HotKeyRequest
+    /// False if the status must not name a key.
+    private let showsKeys: Bool
     private var answer: HotKeyReport?
     private var rows: [JSONText] = []
     private var text: [UInt8] = []
     private var sent = 0
 
-    init(_ verb: Verb, _ request: HotKeyRequest) {
+    init(_ verb: Verb, _ request: HotKeyRequest, showsKeys: Bool = true) {
+        self.showsKeys = showsKeys
         self.verb = verb
         self.request = request
     }
@@ -71,7 +74,9 @@ struct HotKeyStream: ReplyStream {
     private func compose(
         _ answer: HotKeyReport, _ shared: NodeShared, _ now: ClockReading
     ) -> JSONText {
-        if verb == .status { return ClusterStatus(StatusFacts(shared, answer)).json }
+        guard verb != .status else {
+            return ClusterStatus(StatusFacts(shared, answer, showsKeys: showsKeys)).json
+        }
         let summary = answer.summary
         var json = JSONText()
         json.add("schema_version", JSONText.schemaVersion)

@@ -27,6 +27,8 @@ public struct NodeView: Sendable {
     let shared: NodeShared
     /// The address of the node's admin pages.
     let http: NodeAddress
+    /// The account of the client that the view is for, if it has logged in.
+    var viewer: Account?
 
     /// The indexes of the event loops that have been stuck for a second or more.
     public var hangingLoops: [Int] { shared.hangingLoops }
@@ -41,8 +43,20 @@ public struct NodeView: Sendable {
         return share?.isAwaited(seconds: seconds, at: shared.clock.now) ?? false
     }
 
-    /// The host names under which the admin pages may be requested; empty for all.
-    public var httpHosts: [String] { shared.configuration.httpHosts }
+    /// Returns the host names under which the admin pages may be requested; empty for all.
+    ///
+    /// Without accounts, only the name protects a loopback address from the machine's browsers.
+    public func httpHosts(listeningAt address: String?) -> [String] {
+        let isLocal = address.map { PeerAddress(numbers: $0).isOfThisMachine } ?? false
+        let names = shared.configuration.httpHosts
+        return names.isEmpty && isLocal && !shared.configuration.requiresLogin
+            ? ["localhost"] : names
+    }
+
+    /// Returns the reason why the view's client may not run a verb, or nil if it may.
+    public func objection(to words: [String]) -> String? {
+        shared.mayShow(words, to: viewer) ? nil : NodeShared.hiddenNames
+    }
 
     // MARK: Queries
 
@@ -82,9 +96,12 @@ public struct NodeView: Sendable {
     static let busy = "too many questions, ask again"
 
     private func askForStatus(_ then: @escaping @Sendable (@escaping UnspokenAnswer) -> Void) {
-        let shared = shared
+        let (shared, showsKeys) = (shared, viewer?.readsAll != false)
         let request = HotKeyRequest(.list(StatusFacts.question)) { report in
-            then { .json(ClusterStatus(StatusFacts(shared, report)).json.description) }
+            then {
+                let facts = StatusFacts(shared, report, showsKeys: showsKeys)
+                return .json(ClusterStatus(facts).json.description)
+            }
         }
         guard shared.gathersReports else {
             return then { .json(ClusterStatus(StatusFacts(shared, nil)).json.description) }
@@ -206,32 +223,34 @@ extension NodeView {
     /// - Parameters:
     ///   - header: The header's value, or nil if it is missing.
     ///   - address: The client's IP address, used to schedule slow password checks fairly.
-    ///   - then: Called once, on any thread, with true if the user has the `stats` right.
+    ///   - then: Called once, on any thread, with the user's view; nil without the `stats` right.
     public func judge(
-        _ header: String?, from address: String?, then: @escaping @Sendable (Bool) -> Void
+        _ header: String?, from address: String?, then: @escaping @Sendable (NodeView?) -> Void
     ) {
-        guard let accounts = shared.accounts else { return then(true) }
+        guard let accounts = shared.accounts else { return then(self) }
         if header == nil, shared.transition.allowsAnonymous {
             shared.transition.record(.login, address ?? "unknown", at: shared.clock.reading.second)
-            return then(true)
+            return then(self)
         }
-        guard let (name, password) = Self.credentials(header) else { return then(false) }
+        guard let (name, password) = Self.credentials(header) else { return then(nil) }
         let mayLook: @Sendable (Account?) -> Void = { [shared] account in
             if let account, account.hasOldPassword {
                 shared.transition.recordOldPassword(
                     of: account, from: address ?? "unknown", at: shared.clock.reading.second)
             }
-            then(account?.rights.contains(.stats) ?? false)
+            var view = self
+            view.viewer = account
+            then(account?.rights.contains(.stats) == true ? view : nil)
         }
         switch accounts.checkQuickly(name, password) {
         case .admitted(let account): mayLook(account)
-        case .refused: then(false)
+        case .refused: then(nil)
         case .slow:
             let request = AuthRequest(
                 AuthQuestion(
                     work: .login(name, password), host: address.flatMap { PeerAddress.host($0) })
             ) { mayLook($0.account) }
-            if !shared.authWorker.ask(request) { then(false) }
+            if !shared.authWorker.ask(request) { then(nil) }
         }
     }
 

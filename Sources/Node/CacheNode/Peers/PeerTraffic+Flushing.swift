@@ -1,4 +1,5 @@
 // Starts `flush_all` and prefix flushes. The router's `FlushBarrier` delays later commands.
+internal import ControlPlane
 internal import DataPlane
 internal import Logging
 internal import MemcacheProtocol
@@ -12,7 +13,8 @@ internal import Synchronization
 extension PeerTraffic {
     /// Handles `flush_all`; returns false if it was rejected.
     mutating func flushAll(
-        _ command: Command, _ connection: ConnectionPointer, _ clients: inout LoopClients,
+        _ command: MemcacheProtocol.Command, _ connection: ConnectionPointer,
+        _ clients: inout LoopClients,
         _ router: inout ClusterRouter
     ) -> Bool {
         let isSilent = command.noreply
@@ -29,9 +31,16 @@ extension PeerTraffic {
                 limits.prefix, connection, isSilent: isSilent,
                 success: isSilent ? [] : Array("OK\r\n".utf8), &clients, &router)
         }
+        if let objection = shared.objection(toFlushing: [], by: connection) {
+            return clients.refuseFlush(objection, isSilent)
+        }
         clients.counters.add(.flushCommands, 1)
         router.noteFlush(by: connection.pointee.routing)
-        if delay > 0 {
+        if delay > 0, shared.cluster != nil, router.table?.topology.logsDelayedFlushes != false {
+            let seconds = Int(LocalFlushes.seconds(until: delay, from: clients.now))
+            return clients.ask(
+                .flushLater(seconds: seconds), connection, isSilent: isSilent, &router)
+        } else if delay > 0 {
             shared.flushes.schedule(after: delay, from: clients.now)
             // The command may have been read long ago, and a resting node would oversleep.
             shared.noteWork()

@@ -16,7 +16,8 @@ extension PeerTraffic {
         // First send the replies built under the previous table.
         clients.deliver(&router)
         router.install(
-            table.gate, table.handOffs, table.flushes, expectedBackups: table.expectedBackups)
+            table.gate, table.handOffs, table.flushes, expectedBackups: table.expectedBackups,
+            endedTokens: table.endedTokens)
         carryOut(&clients, &router)
         shared.cluster?.acknowledge()
     }

@@ -125,7 +125,7 @@ final class SharedRegions: NearHost, Sendable {
             let closed = state.regions.filter { region in
                 guard let account = region.account else { return !allowsAnonymous }
                 guard let next = accounts.successor(of: account) else { return true }
-                return next.prefix != account.prefix || !next.rights.contains(.read)
+                return next.keys != account.keys || !next.rights.contains(.read)
             }
             guard !closed.isEmpty else { return }
             for region in closed {
@@ -140,8 +140,8 @@ final class SharedRegions: NearHost, Sendable {
 }
 
 extension SharedRegion {
-    /// Returns true if the account has this region's user name and key prefix.
+    /// Returns true if the account has this region's user name and keys.
     fileprivate func isOf(_ other: Account?) -> Bool {
-        account?.name == other?.name && account?.prefix == other?.prefix
+        account?.name == other?.name && account?.keys == other?.keys
     }
 }

@@ -1,6 +1,7 @@
 // The accounts file: memcached's `-Y` format, extended with password hashes and rights.
 internal import COpenSSL
 internal import HotKeys
+internal import Routing
 internal import TextFiles
 
 /// The accounts from one version of the accounts file.
@@ -50,7 +51,9 @@ struct AccountList: Sendable {
         }
         guard !accounts.isEmpty else { throw TextProblem(reason: "it lists no users") }
         self.key = key
-        self.accounts = accounts
+        let taken = Set(accounts.filter { $0.rights.contains(.write) }.map(\.prefix))
+            .subtracting([[]]).sorted { $0.lexicographicallyPrecedes($1) }
+        self.accounts = accounts.map { $0.copy(taken: taken, hasOldPassword: $0.hasOldPassword) }
         names = accounts.map { Self.code($0.name, key) }
         self.hasHashes = hasHashes
         hashesPerRefusal = accounts.contains(where: \.hasOldPassword) ? 2 : 1
@@ -64,15 +67,14 @@ struct AccountList: Sendable {
     ) throws(TextProblem) -> Account {
         guard first.secret.isHash, second.secret.isHash, first.secret != second.secret,
             !first.hasOldPassword, first.isLimited == second.isLimited,
-            first.rights == second.rights, first.prefix == second.prefix
+            first.rights == second.rights, first.keys == second.keys,
+            first.namesKeys == second.namesKeys
         else {
             throw line.problem(
                 "this user is already listed; a user can have two hashed passwords, with the same"
                     + " rights and prefix")
         }
-        return Account(
-            name: first.name, secret: first.secret, rights: first.isLimited ? first.rights : nil,
-            prefix: first.prefix, hasOldPassword: true)
+        return first.copy(hasOldPassword: true)
     }
 
     /// Parses a line of the accounts file, returning one account per possible reading of its
@@ -130,10 +132,10 @@ struct AccountList: Sendable {
             throw line.problem("invalid password hash; generate one with `kiln auth hash`")
         }
         var rights: Rights?
-        var prefix: [UInt8] = []
+        var keys: KeyScope?
         for word in words.dropFirst() {
             if word.hasPrefix("prefix="), let bytes = percentDecoded(String(word.dropFirst(7))) {
-                prefix = bytes
+                keys = KeyScope(prefix: bytes)
             } else if let given = Rights(words: word), rights == nil {
                 rights = given
             } else {
@@ -142,7 +144,7 @@ struct AccountList: Sendable {
                         + Rights.allWords.joined(separator: ","))
             }
         }
-        return Account(name: name, secret: .scrypt(hash), rights: rights, prefix: prefix)
+        return Account(name: name, secret: .scrypt(hash), rights: rights, keys: keys)
     }
 
     /// Returns a fixed-length keyed hash of a password, for constant-time comparison.

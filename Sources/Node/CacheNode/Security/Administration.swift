@@ -18,7 +18,9 @@ extension Connection {
     /// True if the client may change the node or cluster: a restricted account needs the `admin`
     /// right, and any other client must be one of the ``LocalAdministrators``.
     var mayAdminister: Bool {
-        if let limits = state.access.limits { return limits.rights.contains(.admin) }
+        if let limits = state.access.limits, limits.isLimited {
+            return limits.rights.contains(.admin)
+        }
         guard peer.isOfThisMachine else { return false }
         return state.access.trustsLocalUsers
             || SocketUser(farEndOf: descriptor)?.isPrivileged == true

@@ -1,7 +1,11 @@
 // Permission checks for commands, applied only to clients with restricted accounts.
 internal import DataPlane
 internal import MemcacheProtocol
+internal import NodeControl
 internal import NodeTransport
+internal import NodeViews
+internal import Placement
+internal import Routing
 
 extension Rights {
     /// The rights that a command requires; empty if anyone may use it.
@@ -98,8 +102,8 @@ extension Account {
         isLink: Bool = false
     ) -> ProtocolError? {
         let mayBeOwed = isLink && command.verb == .metaDelete && rights.contains(.write)
-        if mayBeOwed || rights.isSuperset(of: Rights(for: command, in: bytes)),
-            prefix.isEmpty || mayUseKeys(of: command, in: bytes)
+        if mayBeOwed || hasRights(for: command, in: bytes),
+            keys.isAll || mayUseKeys(of: command, in: bytes)
         {
             return nil
         }
@@ -114,9 +118,13 @@ extension Account {
         case .logIn, .continueLogin, .listMechanisms: return false
         default: break
         }
-        guard rights.isSuperset(of: Rights(for: command, in: bytes)) else { return true }
+        guard hasRights(for: command, in: bytes) else { return true }
         return !command.key.isEmpty
-            && !mayUse(UnsafeRawBufferPointer(rebasing: bytes[command.key]))
+            && !keys.contains(UnsafeRawBufferPointer(rebasing: bytes[command.key]))
+    }
+
+    private func hasRights(for command: Command, in bytes: UnsafeRawBufferPointer) -> Bool {
+        !isLimited || rights.isSuperset(of: Rights(for: command, in: bytes))
     }
 
     private func mayUseKeys(
@@ -129,21 +137,47 @@ extension Account {
             var key = keys.next(at: base)
             while key.count > 0 {
                 let word = UnsafeRawBufferPointer(start: base + key.start, count: key.count)
-                guard mayUse(word) else { return false }
+                guard self.keys.contains(word) else { return false }
                 key = keys.next(at: base)
             }
             return true
         default:
             guard !command.key.isEmpty else { return true }
             let sent = UnsafeRawBufferPointer(rebasing: bytes[command.key])
-            guard command.meta.keyIsBase64 else { return mayUse(sent) }
+            guard command.meta.keyIsBase64 else { return keys.contains(sent) }
             return withUnsafeTemporaryAllocation(byteCount: 256, alignment: 1) { space in
                 guard let count = Base64.decode(sent.bytes, into: space), count > 0 else {
                     // Allow it here, because the parser will reject the invalid base64 key.
                     return true
                 }
-                return mayUse(UnsafeRawBufferPointer(rebasing: space[0..<count]))
+                return keys.contains(UnsafeRawBufferPointer(rebasing: space[0..<count]))
             }
+        }
+    }
+}
+
+// MARK: Key names
+
+extension NodeShared {
+    /// The reason for refusing an answer that would show the names of keys.
+    static let hiddenNames = "this shows key names, so it needs the right read for those keys"
+
+    /// Returns false if the answer to a `kiln` verb could show a key that an account may not read.
+    func mayShow(_ words: [String], to account: Account?) -> Bool {
+        guard let account, !account.readsAll, let verb = NodeVerb(of: words),
+            verb.access == .anybody
+        else { return true }
+        let (mayRead, argument) = (account.rights.contains(.read), words.dropFirst().first)
+        switch verb.words {
+        case ["hotkeys"], ["top"], ["events"], ["locks"], ["clients"]: return hotKeys.redactsKeys
+        case ["why"]:
+            return mayRead && argument.flatMap(NodeVerb.key).map(account.keys.contains) != false
+        case ["usage"]:
+            let prefix = argument.map(UsageAnswer.prefix) ?? account.prefix
+            return mayRead && prefix.map(account.keys.covers) != false
+        case ["ring", "table"]:
+            return topology.map { !$0.placement.hasRanges && !$0.hasKeyPrefixes } ?? true
+        default: return true
         }
     }
 }

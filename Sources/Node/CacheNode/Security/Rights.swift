@@ -1,4 +1,5 @@
 // Accounts, with the commands and keys that each may use.
+internal import Routing
 
 /// The groups of commands that a user can be allowed to run.
 public struct Rights: OptionSet, Hashable, Sendable {
@@ -16,7 +17,7 @@ public struct Rights: OptionSet, Hashable, Sendable {
     public static let delete = Rights(rawValue: 4)
     /// `flush_all` and prefix flushes, limited to the user's prefix if the user has one.
     public static let flush = Rights(rawValue: 8)
-    /// `stats`, `kiln` queries, `watch`, dumps and the admin pages, which can reveal key names.
+    /// `stats`, `kiln` queries, `watch`, dumps and the admin pages; key names need `read` too.
     public static let stats = Rights(rawValue: 16)
     /// Commands that change a node or its cluster.
     public static let admin = Rights(rawValue: 32)
@@ -66,34 +67,44 @@ final class Account: Sendable {
     let name: [UInt8]
     let secret: Secret
     let rights: Rights
-    /// The prefix that all of the user's keys must have.
-    let prefix: [UInt8]
-    /// True if the user has restrictions; commands of unrestricted users skip the permission check.
+    /// The keys that the user may use.
+    let keys: KeyScope
+    /// False if the user's line has no `prefix=`, so that other users' prefixes limit the keys.
+    let namesKeys: Bool
+    /// True if the user's line has a list of rights or a prefix.
     let isLimited: Bool
     /// True if a later line of the file gives the user a second hashed password.
     let hasOldPassword: Bool
 
     init(
-        name: [UInt8], secret: Secret, rights: Rights?, prefix: [UInt8] = [],
+        name: [UInt8], secret: Secret, rights: Rights?, keys: KeyScope? = nil,
+        taken: [[UInt8]] = [],
         hasOldPassword: Bool = false
     ) {
         self.name = name
         self.secret = secret
         self.hasOldPassword = hasOldPassword
-        let hasList = rights != nil
+        let (hasList, prefix) = (rights != nil, keys?.prefix ?? [])
         // By default, a user with a prefix cannot see statistics about other users' keys.
         var rights =
             rights ?? (prefix.isEmpty ? .usual : [.onItems, .ownStats, .near])
         if rights.contains(.stats) { rights.insert(.ownStats) }
         self.rights = rights
-        self.prefix = prefix
+        self.keys = keys ?? KeyScope(excluded: rights.contains(.admin) ? [] : taken)
+        namesKeys = keys != nil
         isLimited = hasList || !prefix.isEmpty
     }
 
-    /// The prefix of the keys that the user may list; empty if the user has ``Rights/stats``.
-    var visiblePrefix: [UInt8] { rights.contains(.stats) ? [] : prefix }
-
-    func mayUse(_ key: UnsafeRawBufferPointer) -> Bool {
-        prefix.isEmpty || key.starts(with: prefix)
+    /// Returns a copy of the account, which keeps out of the `taken` prefixes if it has none.
+    func copy(taken: [[UInt8]] = [], hasOldPassword: Bool) -> Account {
+        Account(
+            name: name, secret: secret, rights: isLimited ? rights : nil,
+            keys: namesKeys ? keys : nil, taken: taken, hasOldPassword: hasOldPassword)
     }
+
+    /// The prefix that all of the user's keys must have.
+    var prefix: [UInt8] { keys.prefix }
+
+    /// True if the user may read every key, and so may see all their names.
+    var readsAll: Bool { rights.contains(.read) && keys.isAll }
 }

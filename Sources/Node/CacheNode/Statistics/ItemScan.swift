@@ -2,6 +2,7 @@
 internal import DataPlane
 internal import NodeTransport
 internal import Primitives
+internal import Routing
 internal import Storage
 
 /// A cursor for scanning all shards.
@@ -56,8 +57,8 @@ struct ItemScan {
 struct DumpStream: ReplyStream {
     let ticket: DumpTicket
     let listing: ItemListing
-    /// The prefix of the keys that are listed.
-    let prefix: [UInt8]
+    /// The keys that are listed.
+    let keys: KeyScope
     /// The number of lines left before the limit.
     var left: Int
     /// The number of bytes left before the limit.
@@ -67,12 +68,12 @@ struct DumpStream: ReplyStream {
     private var loadedShards = 0
 
     init(
-        _ listing: ItemListing, _ ticket: DumpTicket, under prefix: [UInt8] = [],
+        _ listing: ItemListing, _ ticket: DumpTicket, of keys: KeyScope = KeyScope(),
         limit: Int = .max, bytes: Int = .max
     ) {
         self.listing = listing
         self.ticket = ticket
-        self.prefix = prefix
+        self.keys = keys
         left = limit
         bytesLeft = bytes
     }
@@ -94,7 +95,9 @@ struct DumpStream: ReplyStream {
         let goesOn = scan.advance(
             shared, at: now, until: { reply.count - start >= room || left == 0 }
         ) { shard, item in
-            guard left > 0, shard.store.isItem(item, under: prefix) else { return }
+            guard left > 0, shard.store.isItem(item, under: keys.prefix),
+                !keys.excluded.contains(where: { shard.store.isItem(item, under: $0) })
+            else { return }
             left -= 1
             shard.describe(item, as: listing, at: now.instant, origin: origin, to: &reply)
         }

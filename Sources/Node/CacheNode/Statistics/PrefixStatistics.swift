@@ -2,6 +2,7 @@
 internal import MemcacheProtocol
 internal import NodeTransport
 internal import Primitives
+internal import Routing
 internal import Synchronization
 
 /// Counts commands by key prefix, which ends at the first delimiter (a colon by default).
@@ -76,10 +77,10 @@ final class PrefixStatistics: Sendable {
     ///
     /// - Parameters:
     ///   - reply: The buffer to append to.
-    ///   - visible: The prefix of the keys that the client may see.
-    func dump(into reply: inout ByteWriter, under visible: [UInt8] = []) {
+    ///   - visible: The keys that the client may see.
+    func dump(into reply: inout ByteWriter, of visible: KeyScope = KeyScope()) {
         for (name, counts) in table.withLock({ $0.prefixes })
-        where (name + [delimiter]).starts(with: visible) {
+        where visible.contains(name + [delimiter]) {
             reply.append("PREFIX ")
             reply.append(name.span.bytes)
             reply.append(" get ")

@@ -69,7 +69,9 @@ extension StatusFacts {
 
     /// Combines the node's state with the nodes' reports; without those, only its own load is
     /// known.
-    init(_ shared: NodeShared, _ report: HotKeyReport?) {
+    ///
+    /// If `showsKeys` is false, a placeholder stands for each key's name.
+    init(_ shared: NodeShared, _ report: HotKeyReport?, showsKeys: Bool = true) {
         reasonNotReady = shared.reasonNotReady
         guestCheck = shared.cluster?.guest?.check(
             reasonNotReady: reasonNotReady, wantsCopies: shared.regions != nil)
@@ -110,7 +112,7 @@ extension StatusFacts {
         hotKeys = report?.rows.compactMap { row in
             guard let facts = row.facts, facts.state.hasSuffix("hot") else { return nil }
             return HotKey(
-                name: row.name, operations: row.rates.operations,
+                name: showsKeys ? row.name : "KEY", operations: row.rates.operations,
                 lacksCopies: mayCopy && facts.state == "hot" && facts.holders.isEmpty
                     && facts.since < promoted)
         }

@@ -6,6 +6,8 @@ package import NodeTransport
 package enum ControlQuery: Sendable {
     /// `flush_all` or a prefix flush, with its sequence number on this node.
     case flush(number: UInt64, prefix: [UInt8])
+    /// `flush_all` with a delay.
+    case flushLater(seconds: Int)
     /// Requests a new epoch, because the current one is running out of item versions.
     case newEpoch
     /// `kiln <verb> [words]`; `mayChange` is true if the client is an administrator.

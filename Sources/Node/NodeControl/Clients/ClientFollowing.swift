@@ -182,7 +182,7 @@ final class ClientFollowing {
         var view = ClusterView(owners: owners.map { ClusterView.Owner($0.id, weight: $0.weight) })
         view.function = topology.crossing?.function ?? topology.function
         view.homes = topology.crossing?.homes ?? topology.homes
-        view.forgotten = control.instance.forgotten + control.instance.state.addresses.retired
+        view.forgotten = control.instance.state.forgotten + control.instance.state.addresses.retired
         view.routing = control.instance.state.addresses.routing
         view.hasSuspect = control.instance.swim.members.contains { known in
             known.status != .alive && owners.contains { $0.id == known.id }

@@ -9,6 +9,8 @@ extension ControlThread {
     func changed(
         _ epoch: UInt64, _ request: ControlRequest, unlessAs reason: Outcome.Reason? = nil
     ) {
+        // The operator's next command may be `kiln status`.
+        publishMetrics()
         var json = JSONText()
         json.add("schema_version", JSONText.schemaVersion)
         json.add("epoch", Int(clamping: epoch))

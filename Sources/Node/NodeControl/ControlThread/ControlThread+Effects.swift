@@ -56,6 +56,13 @@ extension ControlThread {
             let error = NodeError.nameTaken(name: cluster.member.name, address: address.text)
             node.logger.critical("\(error)")
             exit(error.exitCode)
+        case .forgotten:
+            node.logger.critical(
+                """
+                `kiln forget` has removed this node from its cluster: to add the machine as a new \
+                node, empty its data directory and start it again
+                """)
+            exit(78)
         case .unreadableEntry(let index):
             node.logger.critical(
                 """

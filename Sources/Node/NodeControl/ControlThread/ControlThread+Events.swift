@@ -136,8 +136,9 @@ extension ControlThread {
         case .join(let member), .admit(let member): "\(member.name) joins"
         case .remove(let id, _, let departure): "\(name(of: id)) was removed: \(departure)"
         case .flush: "flush_all invalidated all items on all nodes"
+        case .flushLater: "a flush_all with a delay was scheduled"
         case .flushPrefixes: "keys with some prefixes were flushed on all nodes"
-        case .newEpoch: "started a new epoch because item versions were running out"
+        case .newEpoch: "started a new epoch for more item versions, or for a changed account"
         case .tell: "the list of members for clients was updated"
         case .answer(let softly): "outage answers are now \(softly ? "soft" : "errors")"
         case .failOver(let isFast):

@@ -15,6 +15,7 @@ extension ControlThread {
     func handleRequest(_ request: ControlRequest) {
         switch request.question {
         case .flush(_, let prefix): ask(prefix.isEmpty ? .flush : .flushPrefix(prefix), request)
+        case .flushLater(let seconds): ask(.flushLater(seconds: seconds), request)
         case .newEpoch: ask(.newEpoch, request)
         case .statistics: complete(request, .statistics(statistics()))
         case .verb(let words, _):
@@ -107,6 +108,7 @@ extension ControlThread {
             for loop in 0..<node.loopCount { node.wake(loop: loop) }
             return complete(request, flushAnswer(outcome))
         }
+        if case .flushLater = request.question { return complete(request, flushAnswer(outcome)) }
         if case .lock = request.question { return completeLock(request, outcome) }
         switch outcome {
         case .lock(let answer): completeBreak(request, answer)

@@ -1,10 +1,14 @@
 // The requests that a guest passes on, and their answers, in the client protocol.
 internal import ControlPlane
+internal import Glibc
 internal import HotKeys
 internal import NodeTransport
 internal import Primitives
 
 extension ControlQuery {
+    /// The largest delay of `flush_all` that is not a date, in seconds.
+    package static let longestDelay = 60 * 60 * 24 * 30
+
     /// The time for which the request may wait for a lock.
     var wait: Interval {
         guard case .lock(let lock) = self, case .acquire(_, _, let milliseconds) = lock.action
@@ -19,6 +23,10 @@ extension ControlQuery {
         case .flush(_, let prefix):
             let text = percentEncoded(prefix).flatMap { $0 == "*" ? "%2A" : String($0) }
             return Array("kiln flush \(String(text))*".utf8)
+        case .flushLater(let seconds):
+            // The protocol takes a larger number for a date.
+            let date = seconds > ControlQuery.longestDelay ? Int(time(nil)) : 0
+            return Array("flush_all \(min(date + seconds, Int(Int32.max)))".utf8)
         case .verb(let words, _): return Array("kiln \(words.joined(separator: " "))".utf8)
         case .lock(let lock): return lock.line(of: guest)
         case .newEpoch, .statistics: preconditionFailure("a guest answers \(self) itself")

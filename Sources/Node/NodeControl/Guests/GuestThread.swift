@@ -227,7 +227,7 @@ final class GuestThread {
         case .newEpoch: Self.complete(request, .failed("a near node owns no keys"), node, cluster)
         case .verb where cluster.clusterID.load(ordering: .acquiring) != 0:
             relay.add(request, at: now)
-        case .flush, .lock, .verb:
+        case .flush, .flushLater, .lock, .verb:
             guard joinedAt == nil else { return relay.add(request, at: now) }
             Self.complete(request, .failed("no node can be reached"), node, cluster)
         }

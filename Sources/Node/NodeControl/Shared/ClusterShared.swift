@@ -20,19 +20,22 @@ package final class ClusterTable: Sendable {
     package let flushes: ClusterFlushes
     /// In the process's first table, the prefixes that its log backs up beyond that table.
     package let expectedBackups: BackupList?
+    /// The fencing tokens that no node accepts under this table.
+    package let endedTokens: EndedTokens
 
     /// Prepares a table for the process with boot ID `bootID`.
     init(_ table: RoutingTable, _ update: TableUpdate, bootID: UInt64) {
         gate = ServeGate(table)
         handOffs = OwnHandOffs(table, bootID: bootID)
         (flushes, expectedBackups) = (update.flushes, update.expectedBackups)
+        endedTokens = update.endedTokens
     }
 
     /// The same table, with later flushes.
     init(_ table: ClusterTable, _ flushes: ClusterFlushes) {
         gate = table.gate
         handOffs = table.handOffs
-        (self.flushes, expectedBackups) = (flushes, nil)
+        (self.flushes, expectedBackups, endedTokens) = (flushes, nil, table.endedTokens)
     }
 
     package var topology: Topology { gate.table.topology }

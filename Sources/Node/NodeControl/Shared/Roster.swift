@@ -30,6 +30,10 @@ package struct Roster: Sendable {
         guard let topology = instance.topology else { return }
         for known in instance.swim.members + [instance.swim.myself] where !known.metadata.isNear {
             let name = known.metadata.name
+            let isReplaced =
+                known.status == .dead && topology.memberIndex(of: known.id) == nil
+                && topology.members.contains { $0.client.text == known.metadata.client.text }
+            if isReplaced { continue }
             if known.status != .left { expected += 1 }
             switch known.status {
             case .alive where topology.memberIndex(of: known.id) == nil:

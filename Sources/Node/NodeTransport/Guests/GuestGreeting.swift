@@ -7,7 +7,7 @@
 internal import Placement
 internal import Platform
 package import Primitives
-internal import Routing
+package import Routing
 
 /// The command with which a guest introduces itself.
 package struct GuestGreeting: Equatable, Sendable {
@@ -84,14 +84,15 @@ package struct GuestGreeting: Equatable, Sendable {
 
 /// An owner's answer to a guest's greeting; the owner closes the link if any of it changes.
 package struct GuestWelcome: Equatable, Sendable {
-    /// The size limit in bytes, which fits the longest list of fill rules.
-    static let byteLimit = 32 << 10
+    /// The size limit in bytes, which fits the longest lists of fill rules and of accounts.
+    static let byteLimit = 320 << 10
 
     package var cluster: UInt64 = 0
     package var node = NodeID(0)
     /// The account's rights, one bit each.
     package var rights: UInt8 = 0
-    package var prefix: [UInt8] = []
+    /// The account's keys.
+    package var keys = KeyScope()
     /// The owner's settings for clients; a guest takes them from the link for its read lease.
     package var settings = ClientSettings()
 }
@@ -104,7 +105,8 @@ extension GuestWelcome: ProtobufMessage {
         try fields.fixed64(1, &cluster)
         try fields.id(2, &node)
         try fields.count(3, &rights)
-        try fields.bytes(4, &prefix, limit: 250)
+        try fields.bytes(4, &keys.prefix, limit: 250)
         try settings.visit(&fields)
+        try fields.bytes(16, &keys.excluded, limit: 1_024, length: 250)
     }
 }

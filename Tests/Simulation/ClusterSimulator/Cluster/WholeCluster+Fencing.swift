@@ -2,10 +2,11 @@
 // held the lock. Each lock guards its own keys, so a write with a lower token than its key has seen
 // is late and must be refused.
 //
-// A key's owner remembers the highest token and passes it on in a hand-off, but the token is lost
-// if the owner dies. The observer tracks which processes must know it. Only a node that took over a
-// key without its items may accept a lower token, and only once.
+// A key's owner remembers the highest token and passes it on in a hand-off. The observer tracks
+// which processes must know it. Any other node must refuse lower tokens once it has installed a
+// table that is newer than the write.
 
+import ControlPlane
 import Placement
 import Primitives
 
@@ -32,9 +33,16 @@ struct FenceLedger {
         var owners: [Owner] = []
         /// The highest token that the key has ever seen.
         var highest: UInt64 = 0
+        /// The newest epoch at the time of the last fenced write.
+        var epoch: UInt64 = 0
     }
 
+    /// The lowest token of the drill, which no lock has, so that only a hand-off can pass it on.
+    static let drillToken: UInt64 = 1 << 40
+
     private var memories: [Memory]
+    /// The newest epoch that any node has applied.
+    var epoch: UInt64 = 0
 
     init(keys: Int) {
         memories = Array(repeating: Memory(), count: keys)
@@ -45,11 +53,15 @@ struct FenceLedger {
 
     /// Checks a process's decision on a fenced write and returns the matching coverage event.
     mutating func judged(
-        _ operation: ClusterOperation, isRefused: Bool, by owner: Owner
+        _ operation: ClusterOperation, isRefused: Bool, by owner: Owner,
+        _ control: ControlPlaneInstance
     ) throws(Finding) -> CoverageEvent {
         let memory = memories[operation.key]
         guard !isRefused else {
-            guard operation.fence < memory.highest else {
+            let hasEnded =
+                operation.fence <= control.appliedIndex
+                && !control.state.locks.locks.contains { $0.token == operation.fence }
+            guard operation.fence < memory.highest || hasEnded else {
                 throw Finding(
                     "only late writes are refused",
                     "\(operation.brief), and the highest token was \(memory.highest)")
@@ -57,15 +69,16 @@ struct FenceLedger {
             return .lateWritesRefused
         }
         let isLate = operation.fence < memory.token
-        guard !isLate || !memory.owners.contains(owner) else {
+        let knowsEnd = control.installedEpoch > memory.epoch && memory.token < Self.drillToken
+        guard !isLate || !memory.owners.contains(owner) && !knowsEnd else {
             throw Finding(
                 "an old token never wins",
                 "\(operation.brief) is stored by who has seen \(memory.token)")
         }
         memories[operation.key] = Memory(
             token: operation.fence, owners: [owner],
-            highest: max(memory.highest, operation.fence))
-        return isLate ? .tokensLostWithOwners : .fencedWrites
+            highest: max(memory.highest, operation.fence), epoch: epoch)
+        return .fencedWrites
     }
 
     /// Records that a hand-off delivered the source's token for a key to the target.
@@ -108,7 +121,8 @@ extension WholeCluster {
                 "\(operation.brief): \(String(describing: before)) -> \(String(describing: after))")
         }
         let event = try fences.judged(
-            operation, isRefused: isRefused, by: .init(id: node.id, bootID: process.bootID))
+            operation, isRefused: isRefused, by: .init(id: node.id, bootID: process.bootID),
+            process.control)
         world.coverage.add(event)
     }
 
@@ -130,14 +144,15 @@ extension WholeCluster {
     mutating func fenceKeys() throws(Finding) {
         for key in 0..<LockClient.lockCount * FencedRight.keysPerLock {
             _ = try carryOut(
-                .fenced, key, at: choices.below(nodes.count), fence: fences.highest(key) + 2)
+                .fenced, key, at: choices.below(nodes.count),
+                fence: max(fences.highest(key), FenceLedger.drillToken) + 2)
         }
     }
 
     /// Writes each guarded key with an older token, after arcs have moved.
     mutating func writeLate() throws(Finding) {
         for key in 0..<LockClient.lockCount * FencedRight.keysPerLock
-        where fences.highest(key) > 1 {
+        where fences.highest(key) > FenceLedger.drillToken {
             _ = try carryOut(
                 .fenced, key, at: choices.below(nodes.count), fence: fences.highest(key) - 1)
         }

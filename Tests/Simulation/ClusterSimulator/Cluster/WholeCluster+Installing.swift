@@ -89,7 +89,7 @@ extension WholeCluster {
         note(flushes, reaching: process.shards[loop.number])
         loop.router.install(
             ServeGate(table), OwnHandOffs(table, bootID: process.bootID), flushes,
-            expectedBackups: news.expectedBackups)
+            expectedBackups: news.expectedBackups, endedTokens: news.endedTokens)
         try judgeDepartures(in: table, of: loop)
         try carryOut(loop)
         if isNew {

@@ -174,6 +174,7 @@ extension WholeCluster {
         case .happened(let event, _):
             world.note("\(node.name) \(event)")
             count(event)
+            if case .tableChanged(let epoch, _) = event { fences.epoch = max(fences.epoch, epoch) }
             try judgeFounding(event)
             try judgeEarlyRemoval(in: event)
             if case .tableChanged(_, .beginHandOff) = event, process.control.isLeader,

@@ -77,7 +77,7 @@ public enum CoverageEvent: Int, CaseIterable, Sendable {
     case earlyRefreshes, stampedesDrilled, refreshesDrilled
     // Whole nodes: locks.
     case lockGrants, lockWaits, lockRenewals, locksForsaken, lockRetries, locksRefused
-    case fencedWrites, lateWritesRefused, tokensLostWithOwners, locksRenewedLate
+    case fencedWrites, lateWritesRefused, locksRenewedLate
     // Whole nodes: a leader that applies entries after its followers.
     case readsAtLaggingLeaders, owedDeletesDrilled
     // Backups
@@ -205,7 +205,7 @@ extension CoverageEvent {
         .killsInRestarts, .commandsPassedOn, .deletesInherited,
         .lateTables, .weightsChanged, .linksStalled, .stragglers, .killsInHandOffs,
         .lockGrants, .lockWaits, .lockRenewals, .locksForsaken, .lockRetries, .locksRefused,
-        .fencedWrites, .lateWritesRefused, .tokensLostWithOwners, .leasesOutlived,
+        .fencedWrites, .lateWritesRefused, .leasesOutlived,
         .locksRenewedLate, .readsAtLaggingLeaders, .evictedItemsDeleted, .handOffsStalled,
 
     ]

@@ -142,7 +142,7 @@ extension WholeCluster {
                 try loop.router.handleMessage(
                     frame.header, $0, of: frame.node, over: peer.number, answer: &loop.reply.bytes)
             }
-        } catch PeerFrameError.forbidden where frame.link.guest?.pass.prefix.isEmpty == false {
+        } catch PeerFrameError.forbidden where frame.link.guest?.pass.keys.prefix.isEmpty == false {
             // Such a guest's clients ask for keys outside its prefix on purpose.
             return
         } catch { throw Finding("messages survive their encoding", "\(frame.header): \(error)") }

@@ -205,7 +205,7 @@ extension WholeCluster {
         let node = nodes[loop.address.machine]
         guard let guest = node.guest else { return nil }
         var pass = GuestPass(isLeaseLink: loop.router.isLeaseLink(number))
-        (pass.prefix, pass.bound) = (guest.prefix, guest.bound.value)
+        (pass.keys.prefix, pass.bound) = (guest.prefix, guest.bound.value)
         return (guest.id, pass)
     }
 
