@@ -24,7 +24,7 @@ x-node: &node
   secrets: [cluster_key, users]
 
 # The ports below are local only. Before you expose 11211 to 11215 to a network, also set KILN_TLS_CERT (see
-# docs/operating/security.md). Keep 31211 to 31215 local, because the admin pages do not support TLS.
+# docs/operating/security.md). Keep 31211 to 31215 local, because they show key names and use plain HTTP until then.
 services:
   kiln1:
     <<: *node
