@@ -63,7 +63,7 @@ def test_a_memory_file_brings_back_no_stale_copy_even_after_kiln_forget(pool, st
     wait_until(lambda: cluster.nodes[0].statistics("cluster")["cluster_members"] == "2", "its removal", 60)
     cluster.nodes[0].verb("forget n2")
     delete(old)
-    again = stack.enter_context(Migration(pool, cluster.nodes[0], "--once"))
+    again = stack.enter_context(Migration(pool, cluster.nodes[0], "--once", "--delete-existing"))
     assert again.wait() == 0, again.errors
     # Only the memory file comes back, because the data directory is banned.
     shutil.rmtree(cluster.directory / "n2")
