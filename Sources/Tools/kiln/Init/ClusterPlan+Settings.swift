@@ -53,8 +53,9 @@ extension ClusterPlan {
             ]
         }
         if isMonitored {
+            let address = nodes[0].host.kind == .ipv6 ? "[::]" : wildcard
             all += [
-                Setting("http-listen", "*:\(near.metricsPort)", comment: "for Prometheus"),
+                Setting("http-listen", "\(address):\(near.metricsPort)", comment: "for Prometheus"),
                 Setting("tls-cert", "/etc/kiln/\(ScrapeConfiguration.nearCertificate)"),
                 Setting("tls-ca", "/etc/kiln/\(ScrapeConfiguration.authority)"),
             ]
@@ -80,10 +81,15 @@ extension ClusterPlan {
         return [name, addresses(of: node), peers, access, storage].flatMap { $0 }
     }
 
+    /// The address that stands for all of a machine's: of IPv4, or of both families.
+    private var wildcard: String {
+        settings[.nodes, default: []].values(of: "listen") == ["*"] ? "*" : "0.0.0.0"
+    }
+
     private func addresses(of node: PlannedNode) -> [Setting] {
         // A node cannot listen on its name, which Debian resolves to 127.0.1.1 on its own machine.
-        let hasAddress = node.host.kind != .name
-        let address = hasAddress ? node.host.bracketed : "*"
+        let hasAddress = node.host.kind != .name && wildcard != "*"
+        let address = hasAddress ? node.host.bracketed : wildcard
         let all =
             hasAddress
             ? [Setting("listen", "\(address),127.0.0.1")]

@@ -47,6 +47,9 @@ struct ClusterPlan {
         var settings: [Scope: [Setting]] = [
             .nodes: [Setting("save-to", "/var/lib/kiln/items"), Setting("keep-vote", "true")]
         ]
+        if nodes.allSatisfy({ $0.host.kind == .name }) {
+            settings[.nodes]?.append(Setting("listen", "*", comment: "IPv4 and IPv6"))
+        }
         // This is for the nodes that forward most requests; many clients time out after 1 s.
         let wait = Setting("interruption-wait", "900", comment: "ms; below the clients' timeout")
         if clients == .nearNodes { settings[.nearNodes] = [wait] }

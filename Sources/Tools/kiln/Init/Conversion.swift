@@ -117,16 +117,10 @@ struct Conversion {
         plan.settings[.nodes] = kept + common
     }
 
-    /// The addresses that 0.4.0 wrote for a node with a name, where `*` stands now.
-    private static let earlierAddresses = [
-        ["listen", "0.0.0.0"], ["http-listen", "0.0.0.0:31211"],
-    ]
-
     private func edits(in settings: [Setting], of node: PlannedNode) -> [Setting] {
         // A setting that had no effect on the node is dropped, because the description refuses it.
         settings.changes(from: plan.settings(of: node, founders)).filter {
             !isListOfNodes($0) && ![.nearNodes, .ignored].contains(SettingUse($0.name))
-                && !Self.earlierAddresses.contains([$0.name, $0.value])
         }
     }
 
