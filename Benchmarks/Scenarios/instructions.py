@@ -149,7 +149,10 @@ def cases(setup: Setup, count: int) -> Iterator[tuple[str, Callable[[int], bool]
         writer.send(b"".join(b"set key%06d 0 0 %d noreply\r\n%b\r\n" % (n, len(VALUE), VALUE) for n in range(count)))
         assert writer.barrier() == []
     yield "hit", lambda number: client.get(b"key%06d" % number) == VALUE
-    yield "miss", lambda number: client.get(b"not%06d" % number) is None
+    # A node that has seen no fill does less for a miss than any node in use.
+    assert client.get(b"art:000000") is None and client.set(b"art:000000", VALUE) == b"STORED"
+    yield "miss", lambda number: client.get(b"not:%06d" % number) is None
+    yield "miss before a fill", lambda number: client.get(b"art:1%05d" % number) is None
     yield "set", lambda number: client.set(b"new%06d" % number, VALUE) == b"STORED"
     if setup.keeps_copies:
         yield COPY_HIT, lambda number: client.get(b"key%06d" % (number % COPIES)) == VALUE

@@ -19,7 +19,12 @@ struct AwaitedLeases: Sendable {
     }
 
     /// Lowers the credit of each overdue lease's pattern, and forgets that lease.
+    @inline(__always)
     mutating func chargeOverdue(to patterns: FillPatterns, at now: Instant) {
+        if !leases.isEmpty { charge(patterns, at: now) }
+    }
+
+    private mutating func charge(_ patterns: FillPatterns, at now: Instant) {
         guard leases.contains(where: { $0.overdue <= now }) else { return }
         for lease in leases where lease.overdue <= now {
             patterns.noteUnfilled(lease.names, wasAwaited: true)

@@ -74,7 +74,8 @@ public final class FillPatterns: Sendable {
 
     @inline(never)
     private func lookUp(_ key: RawSpan) -> Record? {
-        let record = self[Self.pattern(of: key)] ?? self[Self.family(of: key)]
+        let (pattern, familyCount) = Self.scan(key)
+        let record = self[pattern] ?? self[Self.family(of: key, count: familyCount)]
         return record?.isFilled == true ? record : nil
     }
 
@@ -143,35 +144,48 @@ public final class FillPatterns: Sendable {
     // MARK: Names
 
     /// Returns the hash of a key's pattern.
-    static func pattern(of key: RawSpan) -> UInt64 {
-        let prime: UInt64 = 0x100_0000_01B3
-        // `kept` is the hash before the current word, which a digit replaces by `#`.
-        var (hash, kept): (UInt64, UInt64) = (1, 1)
-        var hasDigit = false
-        key.withUnsafeBytes { bytes in
-            for byte in bytes {
-                if (byte | 32) &- UInt8(ascii: "a") < 26 {
-                    hash = hash &* prime &+ UInt64(byte)
-                } else if byte &- UInt8(ascii: "0") < 10 {
-                    hasDigit = true
-                } else {
-                    hash = (hasDigit ? ~kept : hash) &* prime &+ UInt64(byte)
-                    (kept, hasDigit) = (hash, false)
-                }
-            }
-        }
-        return KeyHash(value: hasDigit ? ~kept : hash).mixed(with: 0) | 1
-    }
+    static func pattern(of key: RawSpan) -> UInt64 { scan(key).pattern }
 
     /// Returns the hash of a key's family, or 0 if it has none.
-    static func family(of key: RawSpan) -> UInt64 {
-        let last = key.withUnsafeBytes { bytes in
-            bytes.lastIndex {
-                $0 == UInt8(ascii: ":") || $0 == UInt8(ascii: "/") || $0 == UInt8(ascii: ".")
+    static func family(of key: RawSpan) -> UInt64 { family(of: key, count: scan(key).familyCount) }
+
+    @inline(__always)
+    private static func family(of key: RawSpan, count: Int) -> UInt64 {
+        count == 0 ? 0 : KeyHash(of: key.extracting(first: count)).value | 1
+    }
+
+    /// Returns the hash of a key's pattern, and the number of bytes that its family shares.
+    @inline(__always)
+    private static func scan(_ key: RawSpan) -> (pattern: UInt64, familyCount: Int) {
+        let prime: UInt64 = 0x100_0000_01B3
+        func isLetter(_ byte: UInt8) -> Bool { (byte | 32) &- UInt8(ascii: "a") < 26 }
+        func isDigit(_ byte: UInt8) -> Bool { byte &- UInt8(ascii: "0") < 10 }
+        return key.withUnsafeBytes { bytes in
+            var (hash, place, familyCount): (UInt64, Int, Int) = (1, 0, 0)
+            let count = bytes.count
+            while place < count {
+                let before = hash
+                while place < count, isLetter(bytes[place]) {
+                    hash = hash &* prime &+ UInt64(bytes[place])
+                    place &+= 1
+                }
+                if place < count, isDigit(bytes[place]) {
+                    hash = ~before
+                    repeat {
+                        place &+= 1
+                    } while place < count
+                        && (isDigit(bytes[place]) || isLetter(bytes[place]))
+                }
+                guard place < count, case let byte = bytes[place] else { break }
+                hash = hash &* prime &+ UInt64(byte)
+                place &+= 1
+                switch byte {
+                case UInt8(ascii: ":"), UInt8(ascii: "/"), UInt8(ascii: "."): familyCount = place
+                default: break
+                }
             }
+            return (KeyHash(value: hash).mixed(with: 0) | 1, familyCount)
         }
-        guard let last else { return 0 }
-        return KeyHash(of: key.extracting(first: last + 1)).value | 1
     }
 
     // MARK: The table
@@ -187,7 +201,7 @@ public final class FillPatterns: Sendable {
 
     /// The record with a name; a full set gives up the record with the least credit.
     private subscript(name: UInt64) -> Record? {
-        get {
+        @inline(__always) get {
             guard name != 0 else { return nil }
             let (first, tag) = Self.home(of: name)
             for place in first..<first &+ Self.ways {

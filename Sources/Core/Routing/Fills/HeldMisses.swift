@@ -23,8 +23,13 @@ struct HeldMisses {
     mutating func add(_ lease: Lease, of connection: ConnectionNumber, at now: Instant) {
         let place = Int(connection.place)
         while leases.count <= place { leases.append([]) }
-        leases[place].removeAll { $0.hash == lease.hash || $0.overdue <= now }
-        if leases[place].count < Self.limit { leases[place].append(lease) }
+        leases.withUnsafeMutableBufferPointer { leases in
+            if let oldest = leases[place].first {
+                guard oldest.overdue <= now || leases[place].count < Self.limit else { return }
+                leases[place].removeAll { $0.hash == lease.hash || $0.overdue <= now }
+            }
+            leases[place].append(lease)
+        }
     }
 
     /// Forgets the lease of a key that its holder writes.
