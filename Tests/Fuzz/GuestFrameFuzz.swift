@@ -81,7 +81,7 @@ private struct GuestOwner {
                 _ = rounds.release(KeyHash(value: hash), by: Self.guest, release)
             }
         case .fetch(let fetch): precondition(mayCopy(fetch.key))
-        case .fillAwaited, .fillGivenUp, .missGivenUp: precondition(pass.mayRead)
+        case .fillAwaited, .fillGivenUp, .missGivenUp, .missUnseen: precondition(pass.mayRead)
         case .flushSent: break
         case .heat(let heat):
             precondition(heat.arcs.isEmpty && heat.keys.allSatisfy { mayCopy($0.key) })

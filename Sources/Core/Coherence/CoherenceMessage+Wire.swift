@@ -37,6 +37,8 @@ extension CoherenceMessage {
             writer.part(Fill(hash: hash, number: request), field: 17)
         case .missGivenUp(let hash, let caller):
             writer.part(Fill(hash: hash, number: caller.bits), field: 52)
+        case .missUnseen(let hash, let caller):
+            writer.part(Fill(hash: hash, number: caller.bits), field: 55)
         case .filledPattern(let news): writer.part(news, field: 53)
         case .flushSent(let process): writer.presentVarint(UInt64(process), field: 54)
         case .fillOfKeyAwaited(let key):
@@ -85,6 +87,9 @@ extension CoherenceMessage {
             case 52:
                 let fill: Fill = try reader.part(field)
                 body = .missGivenUp(fill.hash, by: Caller(bits: fill.number))
+            case 55:
+                let fill: Fill = try reader.part(field)
+                body = .missUnseen(fill.hash, by: Caller(bits: fill.number))
             case 53: body = .filledPattern(try reader.part(field))
             case 54: body = .flushSent(process: UInt32(clamping: try reader.varint(field)))
             default: try reader.skip(field)

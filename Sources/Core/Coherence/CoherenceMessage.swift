@@ -57,6 +57,8 @@ public struct CoherenceMessage: Equatable, Sendable {
         case fillGivenUp(KeyHash, request: UInt64)
         /// The same for a lease that a plain read has taken.
         case missGivenUp(KeyHash, by: Caller)
+        /// A read that has missed got its value from a shared fetch, so its client saw no miss.
+        case missUnseen(KeyHash, by: Caller)
         /// An owner tells the others that the misses of a pattern of keys are filled.
         case filledPattern(FilledPattern)
         /// A node tells the owners that a process has sent a flush.

@@ -59,9 +59,6 @@ public struct InvalidationRounds: Sendable {
     /// The minimum lifetime of a temporary copy in nanoseconds, because a shorter-lived copy would
     /// expire before it is useful.
     public static let shortestLoan: Int64 = 100_000_000
-    /// The maximum number and total size of commands queued for one key; further commands are
-    /// rejected.
-    public static let (queueLimit, queueBytesLimit) = (1_024, 64 << 20)
 
     /// An action that the caller has to carry out.
     public enum Effect: Equatable, Sendable {
@@ -111,7 +108,6 @@ public struct InvalidationRounds: Sendable {
         var holders: [Holder] = []
         var round: Round?
         var queue: [QueuedCommand] = []
-        var queuedBytes = 0
         /// The number of values being received into storage.
         var uploads = 0
     }
@@ -150,22 +146,27 @@ public struct InvalidationRounds: Sendable {
     /// The number of keys tracked.
     public var count: Int { keys.count }
 
-    /// The most keys of near nodes that ``contains(where:)`` examines, in about 10 ms.
-    ///
-    /// A lower limit would more often cost near nodes all their copies for an unrelated flush.
-    static let searchLimit = 32_768
+    /// The most keys of near nodes that ``contains(_:where:)`` examines, in about 40 µs.
+    static let searchLimit = 512
 
-    /// Returns true if another node may have a copy of a key that matches `isMeant`.
+    /// Returns true if another node may have a copy of a key with one of some prefixes.
     ///
-    /// This includes temporary copies. Their nodes are not listed as holders, but the key's
-    /// invalidation stays in progress until they expire. A directory that is too large to search in
-    /// one step of a loop always matches.
-    public func contains(where isMeant: (KeyHash) -> Bool) -> Bool {
-        if near.directory.table.count > Self.searchLimit { return true }
+    /// `isMeant` returns true for every such key. Temporary copies count too. Their nodes are not
+    /// listed as holders, but the key's invalidation stays in progress until they expire. A
+    /// directory that is too large to search matches if it may have one of the prefixes.
+    public func contains(_ prefixes: [[UInt8]], where isMeant: (KeyHash) -> Bool) -> Bool {
         let isListed = keys.contains { value, key in
             (!key.holders.isEmpty || key.round != nil) && isMeant(KeyHash(value: value))
         }
-        return isListed || near.directory.table.contains(where: isMeant)
+        guard !isListed, prefixes.contains(where: near.prefixes.mayContain) else { return isListed }
+        return near.directory.table.count > Self.searchLimit
+            || near.directory.table.contains(where: isMeant)
+    }
+
+    /// Returns true if a key's copies are being invalidated, and no holder is overdue yet.
+    public func isAboutToChange(_ hash: KeyHash, at now: Instant) -> Bool {
+        guard let began = keys[hash.value]?.round?.began else { return false }
+        return now.nanoseconds - began.nanoseconds < Self.acknowledgementTimeout
     }
 
     /// Returns false if a key certainly has no copies and no invalidation in progress.
@@ -204,18 +205,19 @@ public struct InvalidationRounds: Sendable {
     /// - Precondition: ``ReadSessions/mayKeep(_:session:at:)`` returned true, and the caller has
     ///   held the shard's lock since then.
     public mutating func keep(
-        _ fetch: NearFetch, _ hash: KeyHash, by id: NodeID, at now: Instant,
+        _ fetch: NearFetch, _ hash: KeyHash, by id: NodeID, isLarge: Bool = false, at now: Instant,
         effects: inout [Effect]
     ) -> NearRefusal? {
         if let key = keys[hash.value], key.round != nil || key.uploads > 0 { return .changing }
-        guard near.accounts.admits(hash, isHot: fetch.isHot) else {
+        guard isLarge || near.accounts.admits(hash, isHot: fetch.isHot) else {
             near.unprofitableCount &+= 1
             return .unprofitable
         }
         let holder = Holder(id: id, session: fetch.session)
         guard near.directory.add(holder, for: hash, fetch: fetch.number) else {
             near.fullCount &+= 1
-            if fetch.isHot || near.fullCount.isMultiple(of: NearHolders.refusalsPerEviction),
+            if fetch.isHot || isLarge
+                || near.fullCount.isMultiple(of: NearHolders.refusalsPerEviction),
                 let other = near.directory.table.key(after: hash.value)
             {
                 var key = keys[other] ?? Key()
@@ -224,6 +226,7 @@ public struct InvalidationRounds: Sendable {
             }
             return .directoryFull
         }
+        near.prefixes.insert(fetch.key, at: now)
         isActive = true
         return nil
     }
@@ -297,40 +300,26 @@ public struct InvalidationRounds: Sendable {
 
     // MARK: Rounds
 
-    /// Queues a command until its key's copies are invalidated, or returns false if the queue is
-    /// full.
+    /// Queues a command until its key's copies are invalidated; the caller limits their number.
     ///
     /// This starts the invalidation if it is not already in progress.
     public mutating func enqueue(
         _ command: QueuedCommand, _ hash: KeyHash, at now: Instant, effects: inout [Effect]
-    ) -> Bool {
-        let key = keys[hash.value] ?? Key()
-        guard key.queue.count < Self.queueLimit,
-            // An empty queue accepts any size, because one value may exceed the byte limit.
-            key.queue.isEmpty || key.queuedBytes + command.bytes.count <= Self.queueBytesLimit
-        else { return false }
-        append(command, to: key, hash, at: now, &effects)
-        return true
+    ) {
+        if keys[hash.value]?.round == nil {
+            var key = keys[hash.value] ?? Key()
+            begin(&key, hash, at: now, &effects)
+            set(key, hash)
+        }
+        keys[hash.value]?.queue.append(command)
     }
 
-    /// Queues a deletion even if the queue is full, merging identical consecutive deletions.
+    /// Queues a deletion that no client waits for, unless the same one is the last in the queue.
     public mutating func enqueueDeletion(
         _ command: QueuedCommand, _ hash: KeyHash, at now: Instant, effects: inout [Effect]
     ) {
-        let key = keys[hash.value] ?? Key()
-        guard key.queue.last != command else { return }
-        append(command, to: key, hash, at: now, &effects)
-    }
-
-    private mutating func append(
-        _ command: QueuedCommand, to key: Key, _ hash: KeyHash, at now: Instant,
-        _ effects: inout [Effect]
-    ) {
-        var key = key
-        key.queue.append(command)
-        key.queuedBytes += command.bytes.count
-        if key.round == nil { begin(&key, hash, at: now, &effects) }
-        set(key, hash)
+        guard keys[hash.value]?.queue.last != command else { return }
+        enqueue(command, hash, at: now, effects: &effects)
     }
 
     /// Invalidates all copies of a key that is no longer hot, unless that is already in progress.
@@ -487,7 +476,6 @@ public struct InvalidationRounds: Sendable {
             near.accounts.record(hash, reads: round.nearReads, invalidations: round.nearCopies)
         }
         key.queue = []
-        key.queuedBytes = 0
         // All holders have acknowledged, or their sessions have expired.
         key.holders = []
         key.round = nil
@@ -537,8 +525,6 @@ public struct InvalidationRounds: Sendable {
         assert(
             key.queue.isEmpty || key.round != nil,
             "queued commands have no invalidation to wait for")
-        assert(
-            !key.queue.isEmpty || key.queuedBytes == 0, "an empty queue has a nonzero byte count")
         assert(
             key.round?.waiting.allSatisfy(key.holders.contains) ?? true,
             "an invalidation is waiting for a node that holds no copy")

@@ -135,6 +135,13 @@ public struct RemoteCopies: Sendable {
         return fetch
     }
 
+    /// Returns the time at which a key's fetch began, if its answer is awaited.
+    public func requestTime(of hash: KeyHash) -> Instant? {
+        guard let copy = copies[Slot(hash)], copy.fetch != 0, copy.wait == Self.fetchNanoseconds
+        else { return nil }
+        return copy.since
+    }
+
     /// Completes a fetch and returns its start time, or nil if the copy must not be kept.
     public mutating func complete(
         _ hash: KeyHash, fetch: UInt64, session: UInt64, version: Version = Version(value: 0),

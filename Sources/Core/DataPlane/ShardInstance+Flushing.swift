@@ -89,9 +89,8 @@ extension ShardInstance {
             backups.sink.hasItemsOfAbsence = false
             fills.misses.noteFlush([])
         }
-        for flush in news.flushes where flush.number > flushes.newest {
-            fills.misses.noteFlush(flush.prefix)
-        }
+        let prefixes = news.flushes.filter { $0.number > flushes.newest }.map(\.prefix)
+        for prefix in prefixes { fills.misses.noteFlush(prefix) }
         // During an incoming hand-off, also keep the flushes that the cluster no longer lists,
         // because incoming items may have to be checked against them.
         store.remember(
@@ -101,7 +100,7 @@ extension ShardInstance {
         store.lastingFlush = news.newest
         flushes.add(news, below: bound)
         guard rounds.isActive, store.hasUnsweptFlushes else { return false }
-        return rounds.contains { store.mayHaveFlushed($0) }
+        return rounds.contains(isBehind ? [[]] : prefixes) { store.mayHaveFlushed($0) }
     }
 
     /// The number of the newest prefix flush that the shard knows of.

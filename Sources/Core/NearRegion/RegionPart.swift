@@ -65,6 +65,8 @@ public struct RegionPart: ~Copyable {
     private var evicted: [Eviction] = []
     /// The snapshots of hot copies, by their keys' hashes.
     private var snapshots = Snapshots()
+    /// The copies that are too large for the log, where each has an expired item without a value.
+    private var outside: [(copy: RegionCopy, snapshot: Snapshot)] = []
     /// The bucket at which the next sweep begins.
     private var cursor = 0
     /// The number of copies stored in this part of the region.
@@ -145,6 +147,35 @@ public struct RegionPart: ~Copyable {
         return true
     }
 
+    /// Keeps a copy of any size; only this process can read one that is too large for a region.
+    ///
+    /// - Returns: False if there is no memory for it, even without the other large copies.
+    public mutating func keep(
+        _ copy: RegionCopy, key: UnsafeRawBufferPointer, value: UnsafeRawBufferPointer,
+        _ budget: SnapshotBudget
+    ) -> Bool {
+        guard value.count > RegionShape.valueLimit else {
+            return publish(copy, key: key.bytes, value: value.bytes)
+        }
+        guard value.count <= budget.limit / 2 else { return false }
+        snapshots.dropUnused()
+        while budget.usedBytes + value.count > budget.limit,
+            let hash = outside.map(\.copy.hash).min(by: { reads(of: $0) ?? 0 < reads(of: $1) ?? 0 }
+            ),
+            let slot = slot(of: hash, in: bucket(of: hash))
+        {
+            noteEviction(bucket(of: hash), slot)
+            remove(hash)
+        }
+        var item = copy
+        item.expiry = 0
+        guard let snapshot = Snapshot(key: key, value: value, budget),
+            publish(item, key: key.bytes, value: value.bytes.extracting(first: 0))
+        else { return false }
+        outside.append((copy, snapshot))
+        return true
+    }
+
     /// Removes the copy of a key, if there is one.
     ///
     /// The removal is guaranteed to be visible to all readers after ``RegionHeader/settle()``.
@@ -186,9 +217,10 @@ public struct RegionPart: ~Copyable {
         let stored = UnsafeRawBufferPointer(
             start: item + Int(NEAR_ITEM_BYTES), count: Int(near_about_key_bytes(about)))
         guard key.withUnsafeBytes({ $0.elementsEqual(stored) }) else { return }
-        let value = UnsafeRawBufferPointer(
+        var value = UnsafeRawBufferPointer(
             start: item + Int(NEAR_ITEM_BYTES) + Self.padded(stored.count),
             count: Int(near_load_relaxed(item + Int(NEAR_ITEM_VALUE_BYTES))))
+        if value.isEmpty, let large = outside(hash) { value = large.snapshot.view.value }
         guard body(copy(at: item), value), case let seen = seenByte(bucket, slot),
             case let reads = near_load_byte(seen), reads < NEAR_SEEN_MOST
         else { return }
@@ -205,6 +237,7 @@ public struct RegionPart: ~Copyable {
             return false
         }
         guard let (copy, value) = found else { return nil }
+        if let large = outside(hash) { return large }
         return snapshots.take(hash.value, key: key, value: value, budget).map { (copy, $0) }
     }
 
@@ -227,7 +260,18 @@ public struct RegionPart: ~Copyable {
         copy.flags = near_about_flags(about)
         copy.hasBinaryKey = near_about_kind(about) & UInt32(NEAR_KIND_BINARY_KEY) != 0
         copy.isMiss = near_about_kind(about) & UInt32(NEAR_KIND_MISS) != 0
-        return copy
+        return copy.expiry == 0 ? outside(copy.hash)?.copy ?? copy : copy
+    }
+
+    private func outside(_ hash: KeyHash) -> (copy: RegionCopy, snapshot: Snapshot)? {
+        outside.first { $0.copy.hash == hash }
+    }
+
+    /// Returns the size of a key's value, or nil if there is no copy.
+    public func valueCount(of hash: KeyHash) -> Int? {
+        var count = outside(hash)?.snapshot.view.value.count
+        if count == nil { read(hash) { count = $1 } }
+        return count
     }
 
     // MARK: Evictions
@@ -313,8 +357,12 @@ public struct RegionPart: ~Copyable {
     ///
     /// Readers check the counter before and after reading an item to detect a concurrent change.
     private mutating func change(_ bucket: UnsafeMutableRawPointer, _ slot: Int, to word: UInt64) {
-        if !snapshots.isEmpty, self.word(bucket, slot) != 0 {
-            snapshots.end(near_load_relaxed(item(bucket, slot) + Int(NEAR_ITEM_HASH)))
+        if !snapshots.isEmpty || !outside.isEmpty, self.word(bucket, slot) != 0 {
+            let hash = near_load_relaxed(item(bucket, slot) + Int(NEAR_ITEM_HASH))
+            snapshots.end(hash)
+            if let place = outside.firstIndex(where: { $0.copy.hash.value == hash }) {
+                outside.remove(at: place).snapshot.end()
+            }
         }
         near_store_release(bucket + 8 * (slot + 1), word)
         afterStep?()

@@ -27,6 +27,10 @@ public struct Caller: Equatable, Sendable {
     @inlinable
     public static var nobody: Caller { Caller(bits: 0) }
 
+    /// The caller of a read whose reply several clients share, and which takes no part in fills.
+    @inlinable
+    public static var severalClients: Caller { Caller(bits: 16) }
+
     /// Wraps the bits of a frame's header.
     @inlinable
     public init(bits: UInt64) { self.bits = bits }

@@ -44,7 +44,9 @@ public final class Snapshot: Sendable {
     private let budget: SnapshotBudget
 
     /// Copies a key and a value, or returns nil if the budget has no room for them.
-    init?(key: UnsafeRawBufferPointer, value: UnsafeRawBufferPointer, _ budget: SnapshotBudget) {
+    public init?(
+        key: UnsafeRawBufferPointer, value: UnsafeRawBufferPointer, _ budget: SnapshotBudget
+    ) {
         guard budget.reserve(value.count) else { return nil }
         let count = (8 + key.count + value.count + Self.lineBytes - 1) & -Self.lineBytes
         let bytes = UnsafeMutableRawBufferPointer.allocate(
@@ -64,22 +66,23 @@ public final class Snapshot: Sendable {
     }
 
     /// Marks the snapshot as outdated, for every thread.
-    func end() { kiln_store_ordered(view.mark, 1) }
+    public func end() { kiln_store_ordered(view.mark, 1) }
 }
 
 /// The memory that the values of all snapshots of a node may take.
 public final class SnapshotBudget: Sendable {
-    /// The size of the largest value that gets a snapshot, and of the smallest budget.
+    /// The size of the largest value that ``Snapshots`` copies, and of the smallest budget.
     ///
     /// A lock is held while a value is copied, and costs little next to sending a larger one.
     public static let valueLimit = 2 << 20
 
-    private let limit: UInt64
+    /// The most bytes that snapshots may take.
+    public let limit: Int
     private let address: UInt
 
-    /// Creates the budget of a node with this much memory for items: a thirty-second of it.
-    public init(memoryBytes: Int = 0) {
-        limit = UInt64(max(Self.valueLimit, memoryBytes / 32))
+    /// Creates a budget of this many bytes, or of ``valueLimit`` if that is more.
+    public init(limit: Int = 0) {
+        self.limit = max(Self.valueLimit, limit)
         let word = UnsafeMutablePointer<UInt64>.allocate(capacity: 1)
         word.initialize(to: 0)
         address = UInt(bitPattern: word)
@@ -93,7 +96,6 @@ public final class SnapshotBudget: Sendable {
     public var usedBytes: Int { Int(kiln_load_relaxed(used)) }
 
     fileprivate func reserve(_ count: Int) -> Bool {
-        guard count <= Self.valueLimit else { return false }
         if kiln_add_relaxed(used, UInt64(count)) <= limit { return true }
         release(count)
         return false

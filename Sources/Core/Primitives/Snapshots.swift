@@ -27,7 +27,8 @@ public struct Snapshots: Sendable {
         if let known = listed.first(where: { $0.hash == hash })?.snapshot {
             return known.view.hasKey(key) ? known : nil
         }
-        guard listed.count < Self.limit, let fresh = Snapshot(key: key, value: value, budget)
+        guard listed.count < Self.limit, value.count <= SnapshotBudget.valueLimit,
+            let fresh = Snapshot(key: key, value: value, budget)
         else { return nil }
         listed.append((hash, fresh))
         bits |= 1 &<< hash

@@ -23,7 +23,7 @@ extension ClusterRouter {
         of connection: ConnectionNumber, behind reply: inout ReplyBuffer
     ) {
         if command.failure.isOfChange {
-            copies.near?.prepare(command, to: member, forwarder)
+            copies.near?.prepare(command, to: member, forwarder, shared.crowds)
             fills.held.remove(command.hash, of: connection)
         }
         if reply.count > 0 {
@@ -65,6 +65,13 @@ extension ClusterRouter {
     }
 
     // MARK: Copies
+
+    /// Invalidates a copy at its owner's request, and returns the acknowledgement.
+    func invalidate(_ request: CoherenceMessage.Invalidation, of owner: NodeID)
+        -> CoherenceMessage.Body?
+    {
+        copies.invalidate(request, of: owner, shared.crowds, at: now.instant)
+    }
 
     /// Invalidates all copies of keys that are no longer hot.
     public mutating func coolDown(_ hashes: [KeyHash]) {

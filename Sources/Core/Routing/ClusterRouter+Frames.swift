@@ -50,10 +50,22 @@ extension ClusterRouter {
                     throw .unreadable
                 }
             default:
-                let text = try copies.applyNote(frame, payload, over: link, forwarder)
-                if let request = try forwarder.receive(
-                    frame, text, over: link, at: heardAt, &responder)
-                {
+                let text = UnsafeRawBufferPointer(rebasing: payload[frame.noteCount...])
+                let grants =
+                    frame.noteCount == 0
+                    ? [] : try copies.applyNote(frame, payload, over: link, forwarder)
+                if text.count >= shared.crowds.largeBytes {
+                    let asked = forwarder.links[link]?.pointee.state.open?.pointee
+                        .request(frame.identifier)
+                    noteLargeValues(in: PeerReply(text), asked: asked?.hash)
+                }
+                guard
+                    let request = try forwarder.receive(
+                        frame, text, over: link, at: heardAt, &responder)
+                else { break }
+                if request.line == PendingRequest.sharedFetch {
+                    completeFetch(request, frame, text, grants: grants, from: node, at: heardAt)
+                } else {
                     try handleFill(frame, text, to: request, from: node, over: link)
                 }
             }
@@ -91,7 +103,12 @@ extension ClusterRouter {
             switch message.body {
             case .lease(let lease): copies.apply(lease, from: sender)
             case .retained(let release): copies.near?.releaseLater(release.hashes, of: sender)
-            case .copy(let copy): copies.store(copy, writtenSince: ownBound, at: now)
+            case .copy(let copy):
+                copies.store(copy, writtenSince: ownBound, at: now)
+                if let count = copy.item?.value.count, count >= shared.crowds.largeBytes {
+                    shared.crowds.noteLarge(
+                        KeyHash(of: copy.key.span.bytes), bytes: count, at: time)
+                }
             case .acknowledged(let copy):
                 if deferred.acknowledge(copy, by: sender, at: time) { runQueue(copy.hash) }
             case .forgotten, .prefixesDropped:
@@ -160,7 +177,7 @@ extension ClusterRouter {
         case .release(let release): return deferred.apply(release, of: sender)
         case .fetch(let fetch):
             return .copy(deferred.answer(fetch, of: sender, epoch: epoch, gate?.pointee, at: time))
-        case .invalidation(let request): return copies.invalidate(request, of: sender, at: time)
+        case .invalidation(let request): return invalidate(request, of: sender)
         case .recall(let session): return copies.revoke(session, of: sender)
         case .prefixRecall(let recall): return copies.drop(recall, of: sender, at: time)
         case .forgotten, .prefixesDropped:
@@ -173,6 +190,8 @@ extension ClusterRouter {
             fills.release(hash, of: connection, request: request, at: time)
             return nil
         case .missGivenUp(let hash, let caller): fills.release(hash, by: caller)
+        case .missUnseen(let hash, let caller):
+            host.use(hash) { $0.fills.misses.forgetMiss(of: hash, by: caller) }
         case .filledPattern(let news): host.use(0) { $0.fills.misses.patterns.adopt(news) }
         case .flushSent(let process): host.forEach { $0.fills.misses.noteFlush(by: process) }
         default: return host.handle(message)
@@ -229,10 +248,15 @@ extension ClusterRouter {
         // overwrite newer writes, whereas a late read is harmless.
         let isOverdue = !isUnordered && host.now > deadline
         assert(responder.waits.servedNeeds.isEmpty, "a request inherits another's needs")
+        let note = deferred.takeReplyNote(identifier, deadline: deadline)
         served = ServedRequest(
             identifier, deadline: deadline, isUnordered: isUnordered, isOverdue: isOverdue,
-            epoch: forwarder.epoch, at: now.instant,
-            note: deferred.takeReplyNote(identifier, deadline: deadline), into: &reply)
+            epoch: forwarder.epoch, at: now.instant, note: note?.bytes, into: &reply)
+        if let note, isUnordered {
+            if note.awaitsChange { served?.skip(as: .changing) }
+            deferred.servedPiece = note.piece.map { ($0, reply.bytes.count) }
+            served?.isPiece = note.piece != nil
+        }
         served?.caller = caller
         if caller.isRepeat { precautions.insert(.repeatedRead) }
         // `executeWithPrecautions` reads `servedRepeat`, so it is reset for each request.
@@ -262,9 +286,14 @@ extension ClusterRouter {
         _ text: UnsafeRawBufferPointer, of connection: ConnectionNumber,
         into reply: inout ReplyBuffer
     ) {
-        guard let request = served.take() else { return }
+        guard var request = served.take() else { return }
         let start = request.start
         let identifier = request.identifier
+        if request.isPiece, let (piece, start) = deferred.servedPiece {
+            // The gap of a value that has gone to flash would be filled in the wrong place.
+            if !responder.waits.servedNeeds.gaps.isEmpty { request.refusal = .withheld }
+            cut(&reply, from: start, to: piece)
+        }
         if request.hasAdvice {
             FillReport.append(fills.advice, request: text, to: &reply.bytes)
             PeerFrame.markReport(at: start, in: &reply.bytes)

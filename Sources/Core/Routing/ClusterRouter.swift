@@ -12,6 +12,7 @@
 //     GatheredLine      a multi-key retrieval whose keys have several owners
 //     CopyKeeper        copies of other nodes' keys; on a near node, through its `NearKeeper`
 //     LoopCopies        the loop's own copies of its hottest keys, which it reads without a lock
+//     SharedReads       the fetches that the reads of a crowded key wait for
 //     DeferredCommands  writes that wait until copies of this node's keys are invalidated
 //     LoopFills         fill leases, and the reads that wait for them
 //     LoopHandOffs      incoming and outgoing arcs
@@ -40,6 +41,7 @@ public struct ClusterRouter: ~Copyable {
     @usableFromInline var routed = RoutedCommands()
     var copies: CopyKeeper
     @usableFromInline var loopCopies: LoopCopies
+    var shared = SharedReads()
     var deferred: DeferredCommands
     var fills: LoopFills
     var handOffs: LoopHandOffs
@@ -74,7 +76,7 @@ public struct ClusterRouter: ~Copyable {
     public let isClustered: Bool
     /// True if the event loop must call ``beginTurn(at:)`` and ``finishTurn(hasRoom:)``.
     ///
-    /// On a standalone node this becomes true only once a connection needs a reply queue.
+    /// On a standalone node this is true only from a command's wait until ``restIfIdle()``.
     public internal(set) var isActive: Bool
     /// True if writes wait until the copies of their key are invalidated; only tests turn this off.
     public var waitsForCopies: Bool {
@@ -107,7 +109,7 @@ public struct ClusterRouter: ~Copyable {
             forwarder.asGuest = GuestState()
             forwarder.links.hasLeaseLinks = host.loop == 0
         }
-        copies = CopyKeeper(host, balance)
+        copies = CopyKeeper(host, balance, snapshots)
         loopCopies = LoopCopies(snapshots)
         deferred = DeferredCommands(host)
         fills = LoopFills(host)
@@ -118,6 +120,7 @@ public struct ClusterRouter: ~Copyable {
     deinit {
         gate?.deinitialize(count: 1).deallocate()
         loopCopies.slots.deallocate()
+        shared.crowds.entries.deallocate()
         outages.groupBounds?.deallocate()
     }
 
@@ -148,6 +151,7 @@ public struct ClusterRouter: ~Copyable {
     /// Removes a reply queue, ends its fill leases, and returns the change in buffered bytes.
     mutating func disconnect(_ connection: ConnectionNumber) -> Int {
         fills.disconnect(connection, &forwarder, &responder)
+        if fills.isBusy { activate() }
         forwarder.recover(closed: connection, &responder)
         if responder.replies.isPeer(connection) { guests.remove(connection) }
         return responder.disconnect(connection)
@@ -176,6 +180,16 @@ public struct ClusterRouter: ~Copyable {
     @inlinable
     public mutating func idle(at now: ClockReading) { self.now = now }
 
+    /// Spares a standalone node the router's turns while nothing waits; call this now and then.
+    public mutating func restIfIdle() {
+        guard isActive, !isClustered, host.flash == nil, !fills.isBusy, !restart.isBusy,
+            !hasEffects, responder.replies.dirty.isEmpty, responder.waits.nextEnd == .distantFuture
+        else { return }
+        isActive = responder.replies.connections.queues.contains {
+            !$0.pointee.isEmpty || !$0.pointee.pauses.isEmpty || $0.pointee.isCut
+        }
+    }
+
     /// Begins an event loop iteration; call this after the iteration's last `recv`.
     public mutating func beginTurn(at now: ClockReading) {
         readLease(at: now)
@@ -196,7 +210,9 @@ public struct ClusterRouter: ~Copyable {
             for hash in deferred.step(at: now.instant) { runQueue(hash) }
             deferred.tellHolders(&forwarder, &responder)
         }
+        if !shared.fetches.isEmpty { finishSharingTurn() }
         if fills.isBusy { finishFillTurn(hasRoom: hasRoom) }
+        shared.room = hasRoom ? LoopFills.turnBytes : 0
         if !values.isEmpty { finishFlashTurn(hasRoom: hasRoom) }
         if restart.isBusy { restart.step(host, forwarder, guests, &responder) }
         if !responder.replies.lingering.isEmpty { responder.replies.cutIdle() }
@@ -237,6 +253,7 @@ public struct ClusterRouter: ~Copyable {
             return now
         }
         if fills.isBusy { next = min(next, fills.nextDeadline(after: now)) }
+        if !shared.fetches.isEmpty { next = min(next, sharingDeadline) }
         if deferred.isWaiting { next = min(next, deferred.nextDeadline) }
         if handOffs.isActive { next = min(next, handOffs.nextDeadline(after: now)) }
         if !values.isEmpty { next = min(next, values.nextDeadline(after: now)) }
@@ -287,6 +304,7 @@ public struct ClusterRouter: ~Copyable {
         host.forEach(of: host.loop, among: host.loops) { $0.reject(endedTokens) }
         backups.expected.install(next.table, isFirst: gate == nil, at: now.instant)
         fills.reads.giveUpAll(&responder)
+        endFetches()
         forwarder.install(next.table, &responder)
         responder.beginEpoch(next.table.epoch)
         guests.announceTable(epoch: next.table.epoch, &responder)

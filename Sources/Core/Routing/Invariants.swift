@@ -78,6 +78,10 @@ extension ClusterRouter {
         if let broken = responder.readWindow.brokenInvariant(responder.replies.connections) {
             throw BrokenInvariant(description: broken)
         }
+        for pause in responder.waits.paused where pause.reason == .fetch && pause.subject != 0 {
+            guard !shared.fetches.contains(where: { $0.number == pause.subject }) else { continue }
+            throw BrokenInvariant(description: "\(pause.connection) waits for no fetch")
+        }
         let heldRequests = responder.waits.replies.requests()
         for queue in responder.replies.connections.queues {
             let number = queue.pointee.number

@@ -69,6 +69,8 @@ public enum KeyRoute: Equatable, Sendable {
     ///
     /// If the member is this node, the command is retried after a short delay.
     case member(Int, isToHolder: Bool)
+    /// Answer with the reply that this member has given to a shared fetch.
+    case shared(Int)
     /// Refuse the command.
     case refused(ServeGate.Refusal)
 }

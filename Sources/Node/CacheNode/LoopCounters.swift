@@ -25,6 +25,8 @@ enum LoopCounter: Int, CaseIterable {
     case connectionYields
     /// Reads served from this node's copies of other nodes' hot keys.
     case copyReads
+    /// Reads that shared the reply to a request with other clients' reads.
+    case sharedReads
     /// Reads that the loop answered from its own copies of hot keys.
     case lockFreeReads
     /// The other reads that it answered without a shard: from a near node's shared memory.

@@ -124,7 +124,10 @@ struct ShardTable: Sendable {
         let shape = MemoryShape(configuration.memory)
         let (limit, shards) = (shape.limitBytes, shape.shards)
         self.shape = shape
-        snapshots = SnapshotBudget(memoryBytes: limit)
+        // A near node has no items, and keeps its largest copies as snapshots.
+        let least = min(limit / 8, 4 * configuration.itemSizeLimitBytes)
+        snapshots = SnapshotBudget(
+            limit: configuration.sharesMemory ? limit / 2 : max(least, limit / 32))
         let geometry = shape.geometry
         segmentBytes = geometry.segmentBytes
         (self.file, self.flash) = (file, flash)

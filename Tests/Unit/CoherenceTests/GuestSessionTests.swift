@@ -69,7 +69,7 @@ import Testing
             let held = ids.map { renew($0.value, at: began).session }
             for (id, session) in zip(ids, held) { _ = rounds.keep(hash, by: id, session: session) }
             let command = QueuedCommand(ticket: 1, bytes: [], key: [], deadline: .distantFuture)
-            _ = rounds.enqueue(command, hash, at: time(began), effects: &effects)
+            rounds.enqueue(command, hash, at: time(began), effects: &effects)
             var now = began
             for (place, delay) in delays(write).enumerated() {
                 while now < began + delay {

@@ -59,7 +59,7 @@ struct NearOwner {
 
     /// Writes a key whose copies have each answered `reads`.
     mutating func write(_ key: KeyHash, reads: Int) {
-        _ = rounds.enqueue(command(1), key, at: at(0), effects: &effects)
+        rounds.enqueue(command(1), key, at: at(0), effects: &effects)
         acknowledge(reads: reads)
         _ = rounds.takeQueue(key, at: at(1))
     }
@@ -107,7 +107,7 @@ struct NearOwner {
         var examined = 0
         func search() -> Bool {
             examined = 0
-            return owner.rounds.contains { _ in
+            return owner.rounds.contains([[]]) { _ in
                 examined += 1
                 return false
             }
@@ -116,6 +116,23 @@ struct NearOwner {
         #expect(!search() && examined == InvalidationRounds.searchLimit)
         owner.fetch(KeyHash(value: 1 << 40))
         #expect(search() && examined == 0)
+        #expect(!owner.rounds.contains([[2]]) { _ in true })
+    }
+
+    @Test("the filter knows every prefix of a fetched key until its copy must have expired")
+    func remembersPrefixes() {
+        var filter = CopiedPrefixes(byteLimit: 1 << 12, secret: 7)
+        let (key, start) = (Array("app:user:17/name".utf8), at(0))
+        #expect(!filter.mayContain([]))
+        filter.insert(key, at: start)
+        filter.insert([1], at: start + CopiedPrefixes.memory)
+        for count in 0...key.count { #expect(filter.mayContain(Array(key.prefix(count)))) }
+        for other in ["b", "app:page:", "app:user:18/n"] {
+            #expect(!filter.mayContain(Array(other.utf8)))
+        }
+        filter.insert([1], at: start + CopiedPrefixes.memory * 2)
+        #expect(!filter.mayContain(key))
+        #expect(CopiedPrefixes.memory.nanoseconds > NearFetches.ageNanoseconds)
     }
 
     @Test("a write waits for the near nodes that hold its key, and for no others")
@@ -126,8 +143,8 @@ struct NearOwner {
         #expect(owner.mustWait(apple) == true && owner.rounds.isKept(apple))
         #expect(owner.rounds.mayBeKept(pear) == false)
         #expect(owner.rounds.nearFacts(apple).holders == [ann, bob])
-        #expect(owner.rounds.contains { $0 == apple })
-        _ = owner.rounds.enqueue(command(1), apple, at: at(0), effects: &owner.effects)
+        #expect(owner.rounds.contains([[]]) { $0 == apple })
+        owner.rounds.enqueue(command(1), apple, at: at(0), effects: &owner.effects)
         #expect(owner.effects.count == 2)
         #expect(owner.fetch(apple) == .changing)
         #expect(owner.acknowledge(reads: 9, at: at(3)) == true)
@@ -294,7 +311,7 @@ struct NearOwner {
         var owner = NearOwner()
         owner.fetch(apple)
         owner.fetch(pear)
-        _ = owner.rounds.enqueue(command(1), apple, at: at(0), effects: &owner.effects)
+        owner.rounds.enqueue(command(1), apple, at: at(0), effects: &owner.effects)
         for time in [1.0, 25, 150] { _ = owner.rounds.step(&owner.sessions, at: at(time)) }
         return owner
     }

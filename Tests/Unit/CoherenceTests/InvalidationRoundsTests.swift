@@ -61,7 +61,7 @@ import Testing
         let session = sessions.give(ann, at: at(0))
         _ = rounds.keep(apple, by: ann, session: session)
         // A queued command does not add a holder: no node gets the key before it has acknowledged.
-        _ = rounds.enqueue(command(1), apple, at: at(1), effects: &effects)
+        rounds.enqueue(command(1), apple, at: at(1), effects: &effects)
         #expect(rounds.takeQueue(apple, at: at(1)).isEmpty)
         #expect(rounds.isKept(apple) && rounds.mustWait(apple, sessions, at: at(2)))
     }

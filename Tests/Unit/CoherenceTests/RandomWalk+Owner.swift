@@ -61,7 +61,7 @@ extension RandomWalk {
         guard mayServe else { return }
         guard rounds.mustWait(Self.keys[key], sessions, at: now) else { return apply(key) }
         var effects: [InvalidationRounds.Effect] = []
-        _ = rounds.enqueue(command(1), Self.keys[key], at: now, effects: &effects)
+        rounds.enqueue(command(1), Self.keys[key], at: now, effects: &effects)
         send(effects)
         if bug == .roundEndsBeforeAcks { runQueue(Self.keys[key]) }
     }

@@ -24,10 +24,9 @@ struct HeldWorld {
     }
 
     /// Queues a command.
-    @discardableResult
-    mutating func change(_ ticket: UInt64, _ key: KeyHash = apple, at now: Instant) -> Bool {
+    mutating func change(_ ticket: UInt64, _ key: KeyHash = apple, at now: Instant) {
         self.now = now
-        return rounds.enqueue(command(ticket), key, at: now, effects: &effects)
+        rounds.enqueue(command(ticket), key, at: now, effects: &effects)
     }
 
     /// Acknowledges a holder's last invalidation of a key; returns true if that ended the round.
@@ -61,7 +60,7 @@ struct HeldWorld {
 
     @Test("a command that waits begins a round: all holders get one order, of one number")
     mutating func ordersAllHolders() {
-        #expect(world.change(1, at: at(1)) == true)
+        world.change(1, at: at(1))
         #expect(
             world.effects == [
                 .invalidate(holder: ann, session: world.annSession, id: 1, hash: apple),
@@ -75,7 +74,7 @@ struct HeldWorld {
     @Test("further commands queue behind the round and begin none")
     mutating func joinsTheRound() {
         for ticket in UInt64(1)...3 {
-            #expect(world.change(ticket, at: at(Double(ticket))) == true)
+            world.change(ticket, at: at(Double(ticket)))
         }
         #expect(world.effects.count == 2 && world.rounds.roundCount == 1)
     }
@@ -268,41 +267,22 @@ struct HeldWorld {
         #expect(world.tickets(key) == [1])
     }
 
-    @Test("1,024 commands wait for a key and no more; other keys have room")
-    mutating func queueIsLimited() {
-        for ticket in 1...UInt64(InvalidationRounds.queueLimit) {
-            #expect(world.change(ticket, at: at(1)) == true)
-        }
-        #expect(InvalidationRounds.queueLimit == 1_024)
-        #expect(world.change(1_025, at: at(1)) == false)
-        #expect(world.change(1_026, pear, at: at(1)) == true)
-        _ = (world.obey(ann), world.obey(bob))
-        #expect(world.tickets() == Array(1...1_024))
-        #expect(world.change(1_027, at: at(2)) == true)
-    }
-
-    @Test("a deletion finds room behind a full queue, and another one adds nothing to it")
-    mutating func deletionHasRoom() {
-        for ticket in 1...UInt64(InvalidationRounds.queueLimit) { world.change(ticket, at: at(1)) }
+    @Test("a burst of commands waits for one round, and a repeated deletion adds nothing")
+    mutating func queuesBursts() {
+        for ticket in UInt64(1)...5_000 { world.change(ticket, at: at(1)) }
         for _ in 0..<2 {
             world.rounds.enqueueDeletion(
-                command(1_025), apple, at: at(1), effects: &world.effects)
+                command(5_001), apple, at: at(1), effects: &world.effects)
         }
         _ = (world.obey(ann), world.obey(bob))
-        #expect(world.tickets() == Array(1...1_025))
+        #expect(world.tickets() == Array(1...5_001) && world.rounds.roundCount == 1)
     }
 
-    @Test("64 MiB of commands wait for a key and no more")
-    mutating func queueBytesAreLimited() {
-        let half = command(1, bytes: 32 << 20)
-        #expect(InvalidationRounds.queueBytesLimit == 64 << 20)
-        // The key's bytes are recounted even though it is also tracked for another reason.
-        world.rounds.beginUpload(apple)
-        #expect(world.rounds.enqueue(half, apple, at: at(1), effects: &world.effects) == true)
-        #expect(world.rounds.enqueue(half, apple, at: at(1), effects: &world.effects) == true)
-        #expect(world.change(2, at: at(1)) == false)
-        _ = (world.obey(ann), world.obey(bob))
-        #expect(world.tickets() == [1, 1])
-        #expect(world.change(3, at: at(2)) == true)
+    @Test("a key is about to change only until its holders are overdue")
+    mutating func isAboutToChange() {
+        #expect(!world.rounds.isAboutToChange(apple, at: at(1)))
+        world.change(1, at: at(1))
+        #expect(world.rounds.isAboutToChange(apple, at: at(20)))
+        #expect(!world.rounds.isAboutToChange(apple, at: at(21)))
     }
 }

@@ -156,11 +156,11 @@ import Testing
         #expect(world.rounds.lend(apple, at: at(230)) != nil)
         #expect(world.obey(bob) == false)
         #expect(world.rounds.holderCount(apple) == 0)
-        let isFound = world.rounds.contains { $0 == apple }
+        let isFound = world.rounds.contains([]) { $0 == apple }
         #expect(isFound)
         #expect(world.step(at: at(506)) == [apple])
         #expect(world.tickets() == [1])
-        let isStillFound = world.rounds.contains { $0 == apple }
+        let isStillFound = world.rounds.contains([]) { $0 == apple }
         #expect(!isStillFound)
     }
 

@@ -55,6 +55,7 @@ import Testing
             ]),
             .heat(heat), .heat(.init(operations: 0, bytes: 0, keys: [])),
             .fillOfKeyAwaited([107]), .missGivenUp(KeyHash(value: 5), by: Caller(bits: 1 << 37)),
+            .missUnseen(KeyHash(value: 6), by: Caller(bits: 9)),
             .filledPattern(.init(pattern: .max, family: 3, milliseconds: 50)),
             .flushSent(process: 7),
             .fillAwaited(KeyHash(value: 5)), .fillGivenUp(KeyHash(value: 5), request: 300),

@@ -62,7 +62,7 @@ extension ShardHarness {
         let command = QueuedCommand(
             ticket: ticket, bytes: Array(text.utf8), key: Array(key.utf8),
             deadline: Instant(nanoseconds: .max))
-        _ = shard.rounds.enqueue(command, hash(key), at: now.instant, effects: &effects)
+        shard.rounds.enqueue(command, hash(key), at: now.instant, effects: &effects)
         return effects
     }
 

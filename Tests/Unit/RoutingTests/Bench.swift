@@ -132,7 +132,7 @@ final class Bench {
     /// Empties the links' buffers as an event loop does, and ends the turn.
     func sendOutput() {
         for link in outputs.indices {
-            outputs[link].buffer.bytes.removeAll()
+            outputs[link].buffer.removeAll()
             outputs[link].read = 0
         }
         turn()

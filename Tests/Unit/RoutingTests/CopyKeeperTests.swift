@@ -55,7 +55,7 @@ import Testing
         }
         bench.reply.removeAll()
         return switch outcome {
-        case .answered: nil
+        case .answered, .shared: nil
         case .forwarded: .member(Int(held.owner), isToHolder: false)
         case .awaitsFill, .refused, .cut: .refused(.moved)
         }

@@ -153,7 +153,7 @@ import Testing
             ticket: DeferredResult.ticket(3, of: 0), bytes: Array(set("b").utf8),
             key: Array(key.utf8), deadline: Instant(nanoseconds: .max))
         var effects: [InvalidationRounds.Effect] = []
-        _ = bench.host.shard.rounds.enqueue(command, hash, at: bench.now, effects: &effects)
+        bench.host.shard.rounds.enqueue(command, hash, at: bench.now, effects: &effects)
         try acknowledge()
         guard case .mail(.results(let results), loop: 0)? = bench.host.news.last else {
             return #expect(Bool(false), "\(bench.host.news)")
@@ -170,13 +170,26 @@ import Testing
         #expect(put(get, of: bench.connect(), isPart: true) != .skipped)
     }
 
+    @Test("a full queue pauses its sender until its commands have run", arguments: [true, false])
+    func pausesSender(isFullOfBytes: Bool) throws {
+        bench.router.deferred.limit = isFullOfBytes ? (.max, 2 * set("a").utf8.count) : (2, .max)
+        let (first, second) = (bench.connect(), bench.connect())
+        put(set("a"), of: first)
+        put(set("b"), of: second)
+        put(set("c"), of: second)
+        #expect(bench.take(second) == "" && bench.paused == [second])
+        try bench.acknowledgeInvalidations()
+        #expect(bench.take(second) == "STORED\r\nSTORED\r\n" && bench.paused.isEmpty)
+    }
+
     @Test("a loop has so many commands wait, and no more")
     func isLimited() throws {
         let reply = DeferredReply(
             connection: bench.connect(), command: PeerCommand(.get, hash, .end), request: 1,
             isPart: false)
+        let most = WaitReason.copies.limit
         func fill(_ router: inout ClusterRouter) {
-            for ticket in 0..<UInt64(WaitReason.copies.limit.count) {
+            for ticket in 0..<UInt64(DeferredCommands.refusalFactor * most.count) {
                 router.deferred.expect(reply, ticket: ticket, &router.responder)
             }
         }

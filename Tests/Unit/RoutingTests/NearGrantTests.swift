@@ -104,7 +104,12 @@ import Testing
         #expect(try fetch().refusal == .changing)
         _ = bench.run("set \(key) 0 1 1\r\na\r\n", of: client)
         bench.pass(milliseconds: 300)
-        #expect(try fetch().refusal == .expiring)
+        let grant = try fetch()
+        #expect(grant.kind == .value)
+        let left = Interval(nanoseconds: grant.nanosecondsLeft ?? 0)
+        bench.host.now = bench.now + left - .milliseconds(1)
+        bench.router.readLease(at: bench.clocks)
+        #expect(try fetch().kind == .refused)
     }
 
     @Test("a write does not wait for a copy that its own frame releases", arguments: [4, 6])

@@ -275,26 +275,12 @@ import Testing
         #expect(try asked().note == nil)
     }
 
-    @Test("a hot key is fetched at once, and is kept in its shard only if it is too large")
+    @Test("a hot key is fetched at once")
     func fetchesHotKeys() throws {
-        let keys = (0..<1_000).map { "key-\($0)" }.filter { bench.owner(of: $0) == 1 }
-            .prefix(NearKeeper.largeLimit + 1)
-        let hot = keys.map {
-            CoherenceMessage.HotKey(hash: bench.hash($0), holders: [Bench.member(0).id])
-        }
-        bench.router.learn([(Bench.member(1).id, hot)])
-        func isInShard(_ key: String) -> Bool {
-            guard let gate = bench.router.gate else { return false }
-            let (bytes, hash) = (Array(key.utf8), bench.hash(key))
-            return bench.router.copies.heldKey(bytes.span.bytes, hash, .moved, gate) != nil
-        }
-        for key in keys {
-            #expect(!isInShard(key))
-            send("get \(key)\r\n")
-            try reply(to: try asked(), "END\r\n") { ($0.kind, $0.refusal) = (.refused, .tooLarge) }
-            #expect(isInShard(key))
-        }
-        #expect(keys.count(where: isInShard) == NearKeeper.largeLimit)
+        let hot = CoherenceMessage.HotKey(hash: bench.hash(key), holders: [Bench.member(0).id])
+        bench.router.learn([(Bench.member(1).id, [hot])])
+        send(get)
+        #expect(try asked().note?.fetches.map(\.isHot) == [true])
     }
 
     @Test("one frame asks for a limited number of copies")
@@ -370,5 +356,7 @@ extension ClusterRouter {
     /// Takes only the step of a dispatch that reads shared memory.
     fileprivate mutating func answer(
         _ read: NearRead, of connection: ConnectionNumber?, into reply: inout ReplyBuffer
-    ) -> CommandResult? { copies.answer(read, of: connection, forwarder, responder, into: &reply) }
+    ) -> CommandResult? {
+        copies.answer(read, of: connection, forwarder, responder, shared.crowds, into: &reply)
+    }
 }

@@ -46,7 +46,7 @@ import Testing
     private func due(_ milliseconds: Int64) -> [WaitingRead.ID] {
         _ = use { $0.step(at: time(milliseconds), &$1) }
         var due: [WaitingRead.ID] = []
-        while var read = use({ $0.takeReady(at: time(milliseconds), &$1) }) {
+        while var read = use({ $0.takeReady(hasRoom: true, at: time(milliseconds), &$1) }) {
             read.state = .asked
             bench.router.fills.reads.insert(read)
             due.append(read.id)

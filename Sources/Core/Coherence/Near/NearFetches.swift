@@ -105,8 +105,11 @@ public struct NearFetches: Sendable {
     public mutating func remember(_ hash: KeyHash) { history.remember(hash) }
 
     /// Registers a fetch and returns it with its number, or returns nil if it must not be sent.
-    public mutating func begin(_ new: Pending, _ hash: KeyHash) -> NearFetch? {
-        guard credit >= 0 || new.fetch.isHot, pending.count < Self.pendingLimit else { return nil }
+    public mutating func begin(_ new: Pending, _ hash: KeyHash, isLarge: Bool = false) -> NearFetch?
+    {
+        guard credit >= 0 || new.fetch.isHot || isLarge, pending.count < Self.pendingLimit else {
+            return nil
+        }
         if let known = pending[hash.value], known.cell == new.cell,
             known.fetch.session == new.fetch.session
         {
@@ -118,6 +121,16 @@ public struct NearFetches: Sendable {
         pending[hash.value] = new
         statistics.fetches &+= 1
         return new.fetch
+    }
+
+    /// Returns a key's fetch, if it is in flight.
+    public func fetch(of hash: KeyHash) -> Pending? { pending[hash.value] }
+
+    /// Gives up a fetch whose request has got no reply, so that the key can be fetched again.
+    public mutating func abandon(_ hash: KeyHash, number: UInt64) {
+        guard let fetch = pending[hash.value], fetch.fetch.number == number else { return }
+        pending[hash.value] = nil
+        drop(hash, cell: fetch.cell)
     }
 
     private mutating func noteKey(_ key: [UInt8]) {

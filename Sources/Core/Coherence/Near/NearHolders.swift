@@ -27,6 +27,7 @@ public struct NearHolders: Sendable {
 
     var directory: HolderDirectory
     var accounts: CopyAccounts
+    var prefixes: CopiedPrefixes
     /// The number of fetches that were refused because their key's copies did not pay.
     public internal(set) var unprofitableCount: UInt64 = 0
     /// The number of fetches that were refused because the directory was full.
@@ -38,9 +39,10 @@ public struct NearHolders: Sendable {
     ///   - byteLimit: The shard's share of the memory for directories.
     ///   - secret: Mixed into all hashes, so that clients cannot make keys collide.
     public init(byteLimit: Int = 1 << 16, secret: UInt64 = 0) {
-        // The remaining eighth covers the sessions, and the previous table of a shard that grows.
+        // The remaining part covers the sessions, and the previous table of a shard that grows.
         directory = HolderDirectory(byteLimit: byteLimit / 4 * 3, secret: secret)
         accounts = CopyAccounts(byteLimit: byteLimit / 8, secret: secret)
+        prefixes = CopiedPrefixes(byteLimit: byteLimit / 16, secret: secret)
     }
 
     /// The number of entries: one for each key, and more for a key with over 57 holders.

@@ -9,6 +9,7 @@ extension NearNote: ProtobufPart {
         for fetch in fetches { writer.message(field: 1) { fetch.write(&$0) } }
         if let release { writer.part(release, field: 2) }
         for grant in grants { writer.message(field: 3) { grant.write(&$0) } }
+        if let piece { writer.part(piece, field: 4) }
         if let repeated { writer.part(repeated, field: 40) }
     }
 
@@ -25,6 +26,7 @@ extension NearNote: ProtobufPart {
                 try reader.expectRoom(in: grants.count, limit: Self.limit, field)
                 var part = try reader.message(field)
                 grants.append(try NearGrant(&part))
+            case 4: piece = try reader.part(field) as ReplyPiece
             case 40: repeated = try reader.part(field) as RepeatedWrite
             default: try reader.skip(field)
             }
@@ -39,6 +41,7 @@ extension NearFetch: ProtobufPart {
         writer.bytes(key, field: 3)
         writer.bool(keepsMiss, field: 4)
         writer.bool(isHot, field: 5)
+        writer.bool(awaitsChange, field: 6)
     }
 
     package init(_ reader: inout ProtobufReader) throws(ProtobufError) {
@@ -50,6 +53,7 @@ extension NearFetch: ProtobufPart {
             case 3: key = try reader.bytes(field, limit: CoherenceMessage.keyLimit)
             case 4: keepsMiss = try reader.bool(field)
             case 5: isHot = try reader.bool(field)
+            case 6: awaitsChange = try reader.bool(field)
             default: try reader.skip(field)
             }
         }
@@ -85,6 +89,15 @@ extension NearGrant: ProtobufPart {
             default: try reader.skip(field)
             }
         }
+    }
+}
+
+extension ReplyPiece: ProtobufMessage {
+    package static var blank: Self { Self(start: 0, count: 0) }
+
+    package mutating func visit(_ fields: inout ProtobufFields) throws(ProtobufError) {
+        try fields.count(1, &start)
+        try fields.count(2, &count)
     }
 }
 

@@ -15,11 +15,24 @@ public struct NearNote: Equatable, Sendable {
     public var release: NearRelease?
     /// In a reply: the owner's answer to each fetch.
     public var grants: [NearGrant] = []
+    /// In a request: the only part of the reply that is wanted.
+    public var piece: ReplyPiece?
     /// The first attempt of the request's write, which any node may note.
     public var repeated: RepeatedWrite?
 
     /// Creates an empty note.
     public init() {}
+}
+
+/// A range of the bytes of a read's reply; the first is cut only if the read is granted a copy.
+public struct ReplyPiece: Equatable, Sendable {
+    /// The offset of the first byte.
+    public var start: Int
+    /// The most bytes.
+    public var count: Int
+
+    /// Creates a range.
+    public init(start: Int, count: Int) { (self.start, self.count) = (start, count) }
 }
 
 /// A near node's request to keep a copy of a key that the same frame reads.
@@ -34,6 +47,11 @@ public struct NearFetch: Equatable, Sendable {
     public var keepsMiss = false
     /// True if the key is hot or pinned, so that the owner's accounts are more lenient.
     public var isHot = false
+    /// True if the read should be refused while its key is about to change, and is then repeated.
+    public var awaitsChange = false
+
+    /// The size from which a value costs more to send than its copy costs to invalidate.
+    public static let largeBytes = 32 << 10
 
     /// Creates a request.
     public init(session: UInt64, key: [UInt8]) {
@@ -50,9 +68,9 @@ public enum NearRefusal: UInt8, Sendable {
     case absent
     /// The item is being written or filled, or is marked as stale.
     case changing
-    /// The value does not fit in a region.
+    /// The value does not fit in a region; only an owner of 0.5.0 says so.
     case tooLarge
-    /// The item expires within a second.
+    /// The item is about to expire, or to be refreshed early.
     case expiring
     /// A prefix rule forbids copies of the key.
     case forbidden

@@ -1,12 +1,11 @@
 // The owner's decision whether a near node may keep what it is about to read.
 public import Coherence
-import NearRegion
 public import Primitives
 import Storage
 
 extension NearFetch {
     /// The least time to live for which a copy in shared memory is worth keeping.
-    private static let leastTimeToLive = Interval.seconds(1)
+    private static let leastTimeToLive = Interval.milliseconds(2)
 
     /// Lists the near node as a holder of the key if it may keep a copy, and describes the item.
     ///
@@ -27,7 +26,10 @@ extension NearFetch {
     ) {
         let hash = grant.hash
         let item = shard.store.find(key.span.bytes, hash, now)
-        guard shard.mayCopy(item, hash) else { return grant.refusal = .changing }
+        // The reply to a hit, and so its grant, waits until the backup node has the item.
+        guard shard.mayCopy(item, hash, isReplyHeld: item != nil) else {
+            return grant.refusal = .changing
+        }
         if let item {
             let attributes = shard.store.attributes(of: item)
             grant.flags = attributes.flags
@@ -35,9 +37,6 @@ extension NearFetch {
             grant.nanosecondsLeft = attributes.expiry.nanosecondsLeft(at: now.instant)
             grant.valueCount = shard.store.valueCount(of: item)
             grant.hasBinaryKey = attributes.state.contains(.binaryKey)
-            guard grant.valueCount <= RegionShape.valueLimit else {
-                return grant.refusal = .tooLarge
-            }
             let left = Interval(nanoseconds: grant.nanosecondsLeft ?? .max)
             grant.nanosecondsLeft = shard.copyLifetime(of: attributes, hash, at: now.instant)
             guard left >= Self.leastTimeToLive, grant.nanosecondsLeft ?? 1 > 0 else {
@@ -49,7 +48,9 @@ extension NearFetch {
             // The previous process's items appear without a write, and a fill needs its lease.
             return grant.refusal = .absent
         }
-        let refusal = shard.rounds.keep(self, hash, by: holder, at: now.instant, effects: &effects)
+        let refusal = shard.rounds.keep(
+            self, hash, by: holder, isLarge: grant.valueCount >= Self.largeBytes, at: now.instant,
+            effects: &effects)
         if let refusal { return grant.refusal = refusal }
         grant.kind = item == nil ? .miss : .value
     }

@@ -14,8 +14,8 @@ extension ShardInstance {
     ///
     /// They need the owner while the backup node lacks the key's state, while the item is stale or
     /// being filled, and while its value is on flash, where it may turn out to be lost.
-    mutating func mayCopy(_ item: Item?, _ hash: KeyHash) -> Bool {
-        guard backups.source.awaitedChange(of: hash) == nil else { return false }
+    mutating func mayCopy(_ item: Item?, _ hash: KeyHash, isReplyHeld: Bool = false) -> Bool {
+        guard isReplyHeld || backups.source.awaitedChange(of: hash) == nil else { return false }
         guard let item else { return true }
         let key = item.keyBytes
         if backups.source.doubts(key.bytes, hash) { return false }

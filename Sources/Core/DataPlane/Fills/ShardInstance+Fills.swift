@@ -21,6 +21,11 @@ extension ShardInstance {
     public mutating func takeRefresh(
         _ key: RawSpan, _ hash: KeyHash, by caller: Caller, at now: Moment
     ) -> Bool {
+        // After a shared read's miss its clients ask for themselves, and one gets the refresh.
+        if caller == .severalClients, let item = store.find(key, hash, now) {
+            return fills.refreshTime(of: hash, store.attributes(of: item)) ?? .distantFuture
+                <= now.instant
+        }
         guard caller.takesPart, let (version, expiry) = fills.takeRefresh(hash, at: now.instant),
             let item = store.find(key, hash, now), case let found = store.attributes(of: item),
             found.version == version, found.expiry == expiry, !found.state.isLeased

@@ -48,6 +48,8 @@ public struct ServeGate: Sendable {
         case inDoubt
         /// The reply is larger than the read allows; its size precedes the request's text.
         case tooLarge = 32
+        /// The key is about to change, and the read has asked to be returned in that case.
+        case changing
     }
 
     /// The routing table.

@@ -12,6 +12,8 @@ internal import Primitives
 public enum Dispatch: Equatable, Sendable {
     /// A copy has answered the read; the reply lacks the `END` of a retrieval.
     case answered(CommandResult, isFromRegion: Bool)
+    /// A shared fetch has answered the read; the reply lacks the `END` of a retrieval.
+    case shared
     /// The command was forwarded, or gathered with the other keys of its line.
     case forwarded
     /// A meta get went to the key's owner, and waits if another client is filling the key.
@@ -47,16 +49,12 @@ extension ClusterRouter {
                     shards.shard(of: command.hash),
                     { command.readCopy(in: &$0, under: leases, at: now, reply: &reply) })
             {
-                if region != nil { reviewSize(of: command) }
                 return .answered(CommandResult(.hit), isFromRegion: false)
             }
             fetchCopy(for: command, held)
         }
         return passOn(command, route, &connection, line(), region, &reply)
     }
-
-    @usableFromInline
-    mutating func reviewSize(of read: KeyedCommand) { copies.reviewSize(of: read, at: now.instant) }
 
     @usableFromInline
     mutating func fetchCopy(for read: KeyedCommand, _ held: HeldKey) {
@@ -75,6 +73,9 @@ extension ClusterRouter {
         switch route {
         case .refused(let reason): return refuse(command, reason, &connection, &reply)
         case .member(let index, let isHolder): (member, isToHolder) = (index, isHolder)
+        case .shared(let owner):
+            if answerShared(command, of: connection, into: &reply) { return .shared }
+            (member, isToHolder) = (owner, false)
         case .copy(let held):
             // A peer's request must not be forwarded again, so the peer has to ask the owner.
             guard !connection.isPeer else { return refuse(command, .moved, &connection, &reply) }
@@ -86,7 +87,7 @@ extension ClusterRouter {
             let read = NearRead(
                 command: command, region: region, member: member, isToHolder: isToHolder)
             let result = copies.answer(
-                read, of: connection.queue, forwarder, responder, into: &reply)
+                read, of: connection.queue, forwarder, responder, shared.crowds, into: &reply)
             if let result { return .answered(result, isFromRegion: true) }
         }
         let queue = queue(of: &connection)

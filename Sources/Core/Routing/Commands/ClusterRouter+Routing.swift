@@ -36,12 +36,15 @@ extension ClusterRouter {
     ///   - isAlone: True if the client has sent no other commands. Pipelined commands always go to
     ///     the owner, which keeps them in order.
     ///   - connection: The connection that sent the command.
+    ///   - region: The number of the shared memory of the client's account, on a near node.
     /// - Returns: The route to dispatch the command with, or nil if the connection is paused. The
     ///   caller must then leave the command in the connection's input.
     public mutating func route(
         _ command: UnsafePointer<Command>, _ key: UnsafeRawBufferPointer, _ hash: KeyHash,
-        _ place: KeyPlace, isAlone: Bool, of connection: inout RoutedConnection
+        _ place: KeyPlace, isAlone: Bool, of connection: inout RoutedConnection,
+        region: @autoclosure () -> Int? = nil
     ) -> KeyRoute? {
+        let wait = connection.hasFetchWait ? takeFetchWait(of: &connection) : nil
         switch place {
         case .paused: return nil
         case .withheld where waitsForFirstTable(&connection): return nil
@@ -57,8 +60,22 @@ extension ClusterRouter {
         if outages.returnWait.isActive, waitsForReturn(key, hash, &connection) { return nil }
         let route = chooseRoute(
             command, key.bytes, hash, place, isAlone: isAlone, of: connection.queue)
+        if case .other(let owner) = place, command.pointee.isAnsweredByCopy,
+            wait != nil
+                || shared.crowds.count(
+                    hash, of: connection.client, isAlone: isAlone, at: now.instant)
+        {
+            switch share(
+                command, key, hash, route, isAlone: isAlone, after: wait, region: region(),
+                of: &connection)
+            {
+            case .paused: return nil
+            case .answered: return .shared(owner)
+            case .none: break
+            }
+        }
         switch route {
-        case .refused: return route
+        case .refused, .shared: return route
         case .member(let member, _):
             return admit(to: member, isRead: command.pointee.verb.mayReturnValue, &connection)
                 ? route : nil
@@ -186,7 +203,7 @@ extension ClusterRouter {
     }
 
     @inline(never)
-    private func hasCopy(
+    func hasCopy(
         _ key: UnsafeRawBufferPointer, _ hash: KeyHash, of connection: ConnectionNumber?
     ) -> Bool {
         guard let leases, mayReadCopy(hash, of: connection) else { return false }

@@ -22,6 +22,8 @@ public struct RoutedConnection: Sendable {
     public var caller = Caller.nobody
     /// The part of the last command, while a read of its request may wait for a fill.
     @usableFromInline var lastPart = RequestPart.other
+    /// True if the next command is a read that was paused to share a fetch.
+    var hasFetchWait = false
 
     /// Creates the handle of a new connection, which the event loop identifies by `client`.
     public init(_ client: UInt, isPeer: Bool = false, takesPartialReplies: Bool = false) {

@@ -46,10 +46,10 @@ struct CopyKeeper: ~Copyable {
     /// while they replace their links to it, so its admission would wait for that lease to expire.
     var isRestarting = false
 
-    init(_ host: any RouterHost, _ balance: ReadBalance) {
+    init(_ host: any RouterHost, _ balance: ReadBalance, _ budget: SnapshotBudget) {
         self.host = host
         choice = ReadChoice(balance)
-        near = NearKeeper(host)
+        near = NearKeeper(host, budget)
         isGuest = host.isGuest
         // Its first lease link makes a renewal due.
         if isGuest { nextRenewal = .distantFuture }
@@ -70,14 +70,14 @@ struct CopyKeeper: ~Copyable {
     /// Returns the owner and lease of a key that this node may hold a copy of, otherwise nil.
     ///
     /// The result is also nil if the node that announced the key as hot no longer owns it, or if
-    /// the copy belongs in shared memory only.
+    /// this is a near node, whose regions have all its copies.
     @_transparent
     func heldKey(
         _ key: RawSpan, _ hash: KeyHash, _ place: KeyPlace, _ gate: UnsafePointer<ServeGate>
     ) -> HeldKey? {
-        guard !roles.isEmpty, let role = roles.role(of: key, hash, gate), role.isHolder,
-            place == .other(role.owner) || ServeGate.route(gate, key, hash).owner == role.owner,
-            near?.large.contains(hash) != false
+        guard !roles.isEmpty, case nil = near, let role = roles.role(of: key, hash, gate),
+            role.isHolder,
+            place == .other(role.owner) || ServeGate.route(gate, key, hash).owner == role.owner
         else { return nil }
         return HeldKey(owner: Int32(role.owner), lease: role.lease)
     }
@@ -85,38 +85,57 @@ struct CopyKeeper: ~Copyable {
     /// Answers a near node's read from shared memory, unless it would overtake an earlier command.
     mutating func answer(
         _ read: NearRead, of connection: ConnectionNumber?, _ forwarder: borrowing Forwarder,
-        _ responder: borrowing Responder, into reply: inout ReplyBuffer
+        _ responder: borrowing Responder, _ crowds: borrowing Crowds, into reply: inout ReplyBuffer
     ) -> CommandResult? {
         let hash = read.command.hash
         if let connection, responder.replies.mustFollow(hash, of: connection) { return nil }
         let isHot = roles.holds(hot: hash)
-        return near?.answer(read, isHot: isHot, forwarder, into: &reply)
+        return near?.answer(read, isHot: isHot, forwarder, crowds, into: &reply)
     }
 
     /// Counts a read that the loop's own copy answered in place of shared memory.
     mutating func countNearHit() { near?.hits += 1 }
 
-    /// Moves a near node's hot key from its shard back to shared memory if its value has shrunk.
-    mutating func reviewSize(of read: KeyedCommand, at now: Instant) {
-        let count = host.use(read.hash) { shard in
-            shard.store.find(read.key.bytes, hash: read.hash, at: now, notBefore: .lowest)
-                .map { shard.store.valueCount(of: $0) }
-        }
-        if let count, count <= RegionShape.valueLimit { near?.large.removeAll { $0 == read.hash } }
+    /// Lets a shared fetch's next frame ask for a copy, and returns the number of that request.
+    mutating func askForCopy(
+        for fetch: SharedFetch, in region: Int, isLarge: Bool, awaitsChange: Bool,
+        _ forwarder: borrowing Forwarder
+    ) -> UInt64? {
+        var wanted = NearFetch(session: 0, key: fetch.key)
+        (wanted.isHot, wanted.awaitsChange) = (roles.holds(hot: fetch.hash), awaitsChange)
+        return near?.ask(
+            for: wanted, fetch.hash, of: fetch.member, in: region, isLarge: isLarge, forwarder)
     }
 
-    /// Stores the copies that a reply's note grants, and returns the reply without the note.
+    /// Returns true if the key of a shared fetch cannot have changed since its copy was granted.
+    func isCopyProtected(of fetch: SharedFetch, at now: Instant) -> Bool {
+        guard let pending = host.near?.useFetches({ $0.fetch(of: fetch.hash) }) else {
+            return false
+        }
+        return pending.fetch.number == fetch.copyNumber
+            && host.leaseCells?.covers(pending.cell, pending.fetch.session, at: now) == true
+    }
+
+    /// Gives up the copy that a shared fetch has asked for, unless its grant has arrived.
+    func abandonCopy(of fetch: SharedFetch) {
+        guard let number = fetch.copyNumber.take() else { return }
+        host.near?.useFetches { $0.abandon(fetch.hash, number: number) }
+    }
+
+    /// Stores the copies that a reply's note grants, or returns the grants of a shared fetch.
+    @inline(never)
     mutating func applyNote(
         _ frame: PeerFrame, _ payload: UnsafeRawBufferPointer, over link: Int,
         _ forwarder: borrowing Forwarder
-    ) throws(PeerFrameError) -> UnsafeRawBufferPointer {
-        guard frame.noteCount > 0, let link = forwarder.links[link] else { return payload }
+    ) throws(PeerFrameError) -> [NearGrant] {
+        guard let link = forwarder.links[link] else { return [] }
         let note = try NearNote(frame, payload)
         let text = UnsafeRawBufferPointer(rebasing: payload[frame.noteCount...])
         let request = link.pointee.state.open?.pointee.request(frame.identifier)
+        if request?.line == PendingRequest.sharedFetch { return note.grants }
         let asked = request?.verb.mayReturnValue == true ? request?.hash : nil
         near?.store(note.grants, from: PeerReply(text), asked: asked, of: link.pointee.member.id)
-        return text
+        return []
     }
 
     /// Chooses the node to read a key from: its owner, or a node that holds a copy.
@@ -171,11 +190,12 @@ struct CopyKeeper: ~Copyable {
 
     /// Invalidates a copy at its owner's request, and returns the acknowledgement.
     func invalidate(
-        _ request: CoherenceMessage.Invalidation, of owner: NodeID, at now: Instant
+        _ request: CoherenceMessage.Invalidation, of owner: NodeID, _ crowds: borrowing Crowds,
+        at now: Instant
     ) -> CoherenceMessage.Body? {
         let wasGiven = host.useLeases(of: owner) { $0.wereGiven(request.session, by: owner) }
         var request = request
-        if wasGiven, let near { request.reads = near.invalidate(request.hash) }
+        if wasGiven, let near { request.reads = near.invalidate(request.hash, crowds, at: now) }
         let answer = host.use(request.hash) {
             $0.invalidateCopy(request, wasGiven: wasGiven, at: now)
         }

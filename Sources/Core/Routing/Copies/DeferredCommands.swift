@@ -12,6 +12,7 @@
 // 2. A connection's commands on a key stay in order: if one is deferred, later ones are too.
 // 3. An event loop monitors the rounds that its commands wait for, so that unresponsive holders
 //    time out promptly.
+// 4. A connection whose command finds the loop's queues full is paused until its commands have run.
 internal import Coherence
 internal import DataPlane
 internal import MemcacheProtocol
@@ -26,13 +27,30 @@ struct DeferredCommand: Equatable, Sendable {
     let ticket: UInt64
 }
 
+/// An owner's answer to the note of a near node's request.
+struct ReplyNote {
+    /// The note of the reply, if it has grants.
+    let bytes: [UInt8]?
+    let piece: ReplyPiece?
+    /// True if the request must be returned, because its key is about to change.
+    let awaitsChange: Bool
+}
+
 /// One event loop's commands that wait for copies to be invalidated, and its messages to the nodes
 /// that hold those copies.
 struct DeferredCommands: ~Copyable {
     /// The interval at which unacknowledged invalidations are checked for timeouts.
     private static let stepInterval = Interval.milliseconds(5)
 
+    /// The multiple of the limits on queued commands at which further ones are refused.
+    ///
+    /// Only the rest of a batch is queued after a pause, so it takes many connections to get there.
+    static let refusalFactor = 4
+
     let host: any RouterHost
+    /// The number and the size of queued commands from which their senders are paused.
+    var limit = WaitReason.copies.limit
+    private var queuedBytes = 0
     /// False only in tests, which check that the resulting stale reads are detected.
     var waitsForCopies = true
     /// The reply destination of each deferred command, keyed by ticket.
@@ -44,8 +62,10 @@ struct DeferredCommands: ~Copyable {
     private var shards: [Int] = []
     /// The time by which ``step(at:)`` must be called, while ``isWaiting`` is true.
     private(set) var nextDeadline = Instant(nanoseconds: 0)
+    /// The piece to which the current request's reply is cut, and the offset of that reply's text.
+    var servedPiece: (piece: ReplyPiece, start: Int)?
     /// The answer to the note of the request that is about to be executed.
-    var replyNote: (request: PeerFrame, bytes: [UInt8])?
+    var replyNote: (request: PeerFrame, answer: ReplyNote)?
 
     init(_ host: any RouterHost) { self.host = host }
 
@@ -129,7 +149,10 @@ struct DeferredCommands: ~Copyable {
         writtenSince: UInt64 = 0, receipt: UInt64? = nil, caller: Caller = .nobody,
         in shard: inout ShardInstance
     ) -> Execution {
-        guard replies.count < WaitReason.copies.limit.count else { return .refused }
+        let most = WaitReason.copies.limit
+        guard replies.count < Self.refusalFactor * most.count,
+            queuedBytes < Self.refusalFactor * most.bytes
+        else { return .refused }
         // Read the clock again, so that a slow event loop iteration does not shorten the time that
         // holders have to acknowledge.
         let ticket = DeferredResult.ticket(nextNumber, of: host.loop)
@@ -139,9 +162,8 @@ struct DeferredCommands: ~Copyable {
             deadline: deadline, writtenSince: writtenSince)
         command.receipt = receipt
         command.caller = caller
-        guard shard.rounds.enqueue(command, hash, at: now, effects: &effects) else {
-            return .refused
-        }
+        shard.rounds.enqueue(command, hash, at: now, effects: &effects)
+        queuedBytes += text.count
         nextNumber += 1
         watch(shard.index)
         return .deferred(ticket: ticket)
@@ -172,6 +194,9 @@ struct DeferredCommands: ~Copyable {
         }
         queue.pointee.deferred.append(DeferredCommand(hash: reply.command.hash, ticket: ticket))
         replies[ticket] = reply
+        if replies.count >= limit.count || queuedBytes >= limit.bytes {
+            responder.pause(queue, for: .copies)
+        }
     }
 
     /// Delivers the result of one of this loop's deferred commands, or forwards the command if the
@@ -181,6 +206,7 @@ struct DeferredCommands: ~Copyable {
     mutating func finish(
         _ result: DeferredResult, _ forwarder: inout Forwarder, _ responder: inout Responder
     ) -> DeferredReply? {
+        queuedBytes -= result.command.count
         guard let reply = replies.removeValue(forKey: result.ticket) else { return nil }
         guard let queue = responder.replies.connections.find(reply.connection) else {
             // The reply is dropped, but a client's write that has failed may owe a delete.
@@ -189,11 +215,12 @@ struct DeferredCommands: ~Copyable {
             }
             return reply
         }
-        queue.pointee.deferred.removeAll { $0.ticket == result.ticket }
-        for earlier in queue.pointee.deferred
-        where result.reply != nil && earlier.ticket < result.ticket
-            && earlier.hash == reply.command.hash
-        {
+        // The tickets are in ascending order, and usually finish in it.
+        let place = queue.pointee.deferred.firstIndex { $0.ticket == result.ticket }
+        if let place { queue.pointee.deferred.remove(at: place) }
+        responder.replies.markDirty(queue)
+        for earlier in queue.pointee.deferred.prefix(place ?? 0)
+        where result.reply != nil && earlier.hash == reply.command.hash {
             // The command that just ran has overtaken this earlier one, so the earlier one must
             // fail instead of being retried.
             replies[earlier.ticket]?.isOvertaken = true
@@ -320,14 +347,23 @@ extension DeferredCommands {
         }
         // If the release is ignored, the write invalidates the copy like any other.
         if let release = note.release { _ = apply(release, of: holder) }
-        replyNote = answer.grants.isEmpty ? nil : (frame, answer.protobuf)
+        let awaitsChange = zip(note.fetches, answer.grants).contains { fetch, grant in
+            fetch.awaitsChange && grant.refusal == .changing
+                && host.use(grant.hash) { $0.rounds.isAboutToChange(grant.hash, at: now.instant) }
+        }
+        let isGranted = answer.grants.first?.kind == .value
+        let piece = note.piece.flatMap { $0.start > 0 || isGranted ? $0 : nil }
+        let bytes = answer.grants.isEmpty ? nil : answer.protobuf
+        replyNote =
+            bytes == nil && piece == nil
+            ? nil : (frame, ReplyNote(bytes: bytes, piece: piece, awaitsChange: awaitsChange))
     }
 
     /// Returns the note for the reply to a request, which is empty if the request had no fetches.
     @inline(__always)
-    mutating func takeReplyNote(_ identifier: UInt64, deadline: Instant) -> [UInt8]? {
-        guard replyNote != nil, let (request, bytes) = replyNote.take() else { return nil }
-        return request.identifier == identifier && request.deadline == deadline ? bytes : nil
+    mutating func takeReplyNote(_ identifier: UInt64, deadline: Instant) -> ReplyNote? {
+        guard replyNote != nil, let (request, answer) = replyNote.take() else { return nil }
+        return request.identifier == identifier && request.deadline == deadline ? answer : nil
     }
 
     private mutating func grant(

@@ -19,8 +19,8 @@ internal import Primitives
 
 /// An event loop's state for the copies that its near node keeps in shared memory.
 struct NearKeeper {
-    /// The maximum number of hot keys that are remembered as too large for a region.
-    static let largeLimit = 64
+    /// The reads of a large copy from which its key counts as crowded when the copy ends.
+    private static let crowdReads = 2
     /// The most copies that are examined for one flush, which takes less than half a lease.
     ///
     /// Each owner's recall is a search of all copies.
@@ -35,18 +35,19 @@ struct NearKeeper {
     private let leases: LeaseCells?
     /// The slot of each member's read lease, by its index in the table; nil if it owns no keys.
     private(set) var cells: [Int32?] = []
-    /// The hot keys whose values do not fit in a region, so that the shards keep their copies.
-    var large: [KeyHash] = []
+    /// The memory for values that are too large for a region, and for those that replies share.
+    private let budget: SnapshotBudget
     /// The reads that this loop has answered and not yet reported.
     var hits: UInt64 = 0
     /// The number of reads that programs had reported at the last ``tend(_:_:)``.
     private var programReads: UInt64 = 0
     private var nextTending = Instant.distantPast
 
-    init?(_ host: any RouterHost) {
+    init?(_ host: any RouterHost, _ budget: SnapshotBudget) {
         guard let near = host.near else { return nil }
         self.host = host
         self.near = near
+        self.budget = budget
         leases = host.leaseCells
     }
 
@@ -72,7 +73,7 @@ struct NearKeeper {
     /// Answers a read from a copy, or returns nil and may ask for one in the link's next frame.
     mutating func answer(
         _ read: NearRead, isHot: Bool, _ forwarder: borrowing Forwarder,
-        into reply: inout ReplyBuffer
+        _ crowds: borrowing Crowds, into reply: inout ReplyBuffer
     ) -> CommandResult? {
         guard let leases, forwarder.links.number(at: read.member) != nil else {
             return nil
@@ -83,52 +84,105 @@ struct NearKeeper {
         var result: CommandResult?
         var isKnown = false
         var isValid = false
+        let largeBytes = crowds.largeBytes
         read.region.withPart(of: hash) { part in
             part.use(key.bytes, hash) { copy, value in
                 isKnown = true
                 isValid = read.region.serves(copy, under: leases, at: now)
                 guard isValid, !copy.isMiss || read.acceptsMiss else { return false }
-                read.command.answer(with: copy, CopiedValue(value), into: &reply)
                 result = CommandResult(copy.isMiss ? .miss : .hit, valueCount: value.count)
+                guard value.count < largeBytes else { return true }
+                read.command.answer(with: copy, CopiedValue(value), into: &reply)
                 return true
             }
+            guard case let count = Int(result?.valueCount ?? 0), count >= largeBytes else { return }
+            let isShared = crowds.isPopular(hash, at: now) || count > RegionShape.valueLimit
+            answerLarge(read.command, from: &part, isShared: isShared, into: &reply)
+            crowds.noteLarge(hash, bytes: count, at: now)
         }
         guard let result else {
-            if !isValid { fetch(read, isKnown: isKnown, isHot: isHot, forwarder) }
+            guard !isValid else { return nil }
+            let isLarge = crowds[hash]?.size == .large
+            fetch(read, isKnown: isKnown, isHot: isHot, isLarge: isLarge, forwarder)
             return nil
         }
         hits += 1
         return result
     }
 
+    /// Answers a read from a large copy, whose bytes its reply shares if `isShared` is true.
+    @inline(never)
+    private func answerLarge(
+        _ read: KeyedCommand, from part: inout RegionPart, isShared: Bool,
+        into reply: inout ReplyBuffer
+    ) {
+        if isShared, let (copy, snapshot) = part.snapshot(read.key, read.hash, budget) {
+            let value = CopiedValue(snapshot.view.value, keptBy: .passUnretained(snapshot))
+            return withExtendedLifetime(snapshot) { read.answer(with: copy, value, into: &reply) }
+        }
+        part.use(read.key.bytes, read.hash) { copy, value in
+            read.answer(with: copy, CopiedValue(value), into: &reply)
+            return false
+        }
+    }
+
+    /// Returns true if a region has a valid copy of a key.
+    func hasCopy(_ key: UnsafeRawBufferPointer, _ hash: KeyHash, in number: Int, at now: Instant)
+        -> Bool
+    {
+        var isValid = false
+        near.forEachRegion { region in
+            guard region.number == number, let leases else { return }
+            region.withPart(of: hash) { part in
+                part.use(key.bytes, hash) { copy, _ in
+                    isValid = region.serves(copy, under: leases, at: now)
+                    return false
+                }
+            }
+        }
+        return isValid
+    }
+
     /// Counts a read that has no copy, and asks for one if the key was read before.
     private mutating func fetch(
-        _ read: NearRead, isKnown: Bool, isHot: Bool, _ forwarder: borrowing Forwarder
+        _ read: NearRead, isKnown: Bool, isHot: Bool, isLarge: Bool,
+        _ forwarder: borrowing Forwarder
     ) {
         let hash = read.command.hash
-        let now = forwarder.now
-        guard let (link, cell) = directory(at: read.member, forwarder.links),
-            !large.contains(hash)
-        else { return }
+        guard directory(at: read.member, forwarder.links) != nil else { return }
         let hits = exchange(&self.hits, with: 0)
         let earlier = near.useFetches { fetches in
             fetches.noteHits(hits)
             return fetches.noteMiss(hash)
         }
-        guard earlier >= 1 || isKnown || isHot, read.bringsValue,
-            link.pointee.note?.fetches.count ?? 0 < NearNote.limit,
-            let session = leases?.openSession(cell, at: now)
-        else { return }
-        var wanted = NearFetch(session: session, key: Array(read.command.key))
+        guard earlier >= 1 || isKnown || isHot, read.bringsValue else { return }
+        var wanted = NearFetch(session: 0, key: Array(read.command.key))
         // Most misses are followed by a write, which would only have to end the known miss.
         wanted.keepsMiss = earlier >= 2 && read.acceptsMiss
         wanted.isHot = isHot
-        let pending = NearFetches.Pending(
-            wanted, cell: cell, region: read.region.number, since: now)
-        guard let fetch = near.useFetches({ $0.begin(pending, hash) }) else { return }
+        _ = ask(
+            for: wanted, hash, of: read.member, in: read.region.number, isLarge: isLarge, forwarder)
+    }
+
+    /// Adds a request for a copy to a member's next frame, and returns its number if it may be sent.
+    func ask(
+        for wanted: consuming NearFetch, _ hash: KeyHash, of member: Int, in region: Int,
+        isLarge: Bool, _ forwarder: borrowing Forwarder
+    ) -> UInt64? {
+        let now = forwarder.now
+        guard let (link, cell) = directory(at: member, forwarder.links),
+            link.pointee.note?.fetches.count ?? 0 < NearNote.limit,
+            let session = leases?.openSession(cell, at: now)
+        else { return nil }
+        wanted.session = session
+        let pending = NearFetches.Pending(wanted, cell: cell, region: region, since: now)
+        guard let fetch = near.useFetches({ $0.begin(pending, hash, isLarge: isLarge) }) else {
+            return nil
+        }
         var note = link.pointee.note.take() ?? NearNote()
         note.fetches.append(fetch)
         link.pointee.note = note
+        return fetch.number
     }
 
     /// Publishes the copies that an owner has granted, with the values in its reply.
@@ -138,25 +192,19 @@ struct NearKeeper {
     ///   - reply: The reply.
     ///   - asked: The key of the request if it is a meta get, whose reply names no key.
     ///   - owner: The sender.
-    mutating func store(
+    func store(
         _ grants: [NearGrant], from reply: PeerReply, asked: KeyHash?, of owner: NodeID
     ) {
         var values = reply.values
         for grant in grants {
-            var isHot = false
             let isKept = near.useFetches { fetches in
                 guard let pending = fetches.complete(grant) else { return false }
-                isHot = pending.fetch.isHot
                 let value =
                     grant.kind == .value
                     ? values.take(pending.fetch.key, isAsked: asked == grant.hash) : nil
                 return publish(grant, pending, value, &fetches)
             }
-            if grant.kind != .refused, !isKept {
-                releaseLater([grant.hash.value], of: owner)
-            } else if grant.refusal == .tooLarge, isHot {
-                large = large.suffix(Self.largeLimit - 1) + [grant.hash]
-            }
+            if grant.kind != .refused, !isKept { releaseLater([grant.hash.value], of: owner) }
         }
     }
 
@@ -181,7 +229,9 @@ struct NearKeeper {
             copy.expiry = region.time(at: pending.expiry(of: grant))
             region.withPart(of: grant.hash) { part in
                 guard !region.isClosed else { return }
-                isKept = part.publish(copy, key: pending.fetch.key.span.bytes, value: value.bytes)
+                isKept = pending.fetch.key.withUnsafeBytes {
+                    part.keep(copy, key: $0, value: value, budget)
+                }
                 fetches.dropEvicted(from: &part)
             }
         }
@@ -193,13 +243,31 @@ struct NearKeeper {
     /// Cancels a key's fetch for an invalidation, and returns the reads that its copies answered.
     ///
     /// The caller then removes the copies.
-    func invalidate(_ hash: KeyHash) -> Int {
+    func invalidate(_ hash: KeyHash, _ crowds: borrowing Crowds, at now: Instant) -> Int {
         near.useFetches { fetches in
             var reads = 0
-            near.forEachRegion { $0.withPart(of: hash) { reads += $0.reads(of: hash) ?? 0 } }
+            near.forEachRegion { region in
+                region.withPart(of: hash) {
+                    reads += Self.reads(of: hash, $0, crowds, at: now) ?? 0
+                }
+            }
             fetches.invalidate(hash, wasRead: reads > 0)
             return reads
         }
+    }
+
+    /// Returns the reads of a copy that is about to end, and expects a crowd if it is large.
+    private static func reads(
+        of hash: KeyHash, _ part: borrowing RegionPart, _ crowds: borrowing Crowds, at now: Instant
+    ) -> Int? {
+        let reads = part.reads(of: hash)
+        if reads ?? 0 >= crowdReads, let count = part.valueCount(of: hash),
+            count >= crowds.largeBytes
+        {
+            crowds.noteLarge(hash, bytes: count, at: now)
+            crowds.noteCrowd(hash, at: now)
+        }
+        return reads
     }
 
     /// Removes one owner's copies of flushed prefixes, and cancels their fetches.
@@ -223,8 +291,10 @@ struct NearKeeper {
     ///
     /// Commands that at most change the time to live leave the copies, because they usually extend
     /// it, which needs no invalidation.
-    func prepare(_ command: borrowing PeerCommand, to member: Int, _ forwarder: borrowing Forwarder)
-    {
+    func prepare(
+        _ command: borrowing PeerCommand, to member: Int, _ forwarder: borrowing Forwarder,
+        _ crowds: borrowing Crowds
+    ) {
         guard !command.verb.mayReturnValue else { return }
         let hash = command.hash
         let owner = directory(at: member, forwarder.links)
@@ -235,7 +305,7 @@ struct NearKeeper {
             var reads = 0
             near.forEachRegion { region in
                 region.withPart(of: hash) { part in
-                    guard let count = part.reads(of: hash) else { return }
+                    guard let count = Self.reads(of: hash, part, crowds, at: now) else { return }
                     wasHeld = true
                     reads += count
                     part.remove(hash)

@@ -82,7 +82,7 @@ extension ClusterRouter {
         _ advice: FillAdvice, about key: UnsafeRawBufferPointer,
         of connection: inout RoutedConnection, in shard: inout ShardInstance
     ) -> FillWait? {
-        let number = queue(of: &connection)
+        let number = advice.isHolder ? number(of: &connection) : queue(of: &connection)
         guard connection.isPeer else {
             let client = caller(of: connection, key)
             return follow(advice, about: key, of: client, number, slot: .max, in: &shard)
@@ -101,7 +101,7 @@ extension ClusterRouter {
         _ connection: ConnectionNumber, slot: Int, in shard: inout ShardInstance
     ) -> FillWait? {
         if advice.isHolder {
-            fills.hold(advice, of: caller, connection, from: nil, &responder)
+            fills.hold(advice, of: caller, connection, from: nil, at: now.instant, &responder)
             return nil
         }
         let wait = fills.wait(
@@ -144,7 +144,9 @@ extension ClusterRouter {
         over link: Int
     ) {
         for advice in report.advice where advice.isHolder {
-            fills.hold(advice, of: request.caller, request.connection, from: owner, &responder)
+            fills.hold(
+                advice, of: request.caller, request.connection, from: owner, at: now.instant,
+                &responder)
             guard responder.replies.client(of: request.connection) == nil else { continue }
             forwarder.sendMessage(.missGivenUp(advice.hash, by: request.caller), to: owner)
         }
@@ -215,13 +217,13 @@ extension ClusterRouter {
     /// Reports the fill leases that have ended, and asks again for the reads that waited for them.
     ///
     /// If `hasRoom` is false, clients are behind in reading their replies, so only one read is
-    /// asked for.
+    /// asked for, and none that would copy a shared value.
     @inline(never)
     mutating func finishFillTurn(hasRoom: Bool) {
         fills.step(at: now.instant, &forwarder, &responder)
         var bytes = 0
         while bytes < LoopFills.turnBytes,
-            let read = fills.reads.takeReady(at: now.instant, &responder)
+            let read = fills.reads.takeReady(hasRoom: hasRoom, at: now.instant, &responder)
         {
             bytes += ask(read)
             guard hasRoom else { break }
@@ -229,7 +231,7 @@ extension ClusterRouter {
         fills.finishTurn()
     }
 
-    /// Sends a read to its key's owner, and returns the size of the reply if that is this node.
+    /// Sends a read to its key's owner, and returns the size of the reply if it is known at once.
     @discardableResult
     private mutating func ask(_ waiting: WaitingRead) -> Int {
         var read = waiting
@@ -241,6 +243,7 @@ extension ClusterRouter {
             forwarder.ask(for: read, &responder)
         case .requested, .local: return askHere(read)
         case .link(let link) where forwarder.links[link]?.pointee.takesRequests == true:
+            if let count = share(read, over: link) { return count }
             read.text.withUnsafeBytes {
                 _ = forwarder.offer(read.request, $0, to: link, &responder)
             }

@@ -176,11 +176,9 @@ struct LoopFills {
     /// Records that a client's plain read has taken a lease, and ends that client's waits.
     mutating func hold(
         _ advice: FillAdvice, of caller: Caller, _ connection: ConnectionNumber,
-        from owner: NodeID?,
-        _ responder: inout Responder
+        from owner: NodeID?, at now: Instant, _ responder: inout Responder
     ) {
         guard let queue = responder.replies.connections.find(connection) else { return }
-        let now = responder.now
         let lease = HeldMisses.Lease(
             hash: advice.hash, owner: owner, caller: caller, overdue: now + advice.overdue)
         held.add(lease, of: connection, at: now)

@@ -61,6 +61,10 @@ struct WaitingRead: Sendable {
     /// True if the read may keep waiting, which it must not once the client has stopped sending.
     var mayWait = true
 
+    /// True once the read has waited for a shared fetch, and the reply that it has brought.
+    var hasShared = false
+    var sharedReply: SharedReply?
+
     var id: ID { ID(request) }
 
     /// The memory that the read takes for its command and its reply.

@@ -19,6 +19,9 @@ struct WaitingReads: Sendable {
     /// It is then asked again anyway, because the key may have a new owner.
     private static let retryDelay = Interval.milliseconds(500)
 
+    /// The time beyond its deadline for which a read that has its value waits for room.
+    private static let roomWait = Interval.seconds(3)
+
     private var reads: [ConnectionNumber: [WaitingRead]] = [:]
     /// The reads that wait for a lease to end, keyed by the key's hash.
     private var waiting: [UInt64: Set<WaitingRead.ID>] = [:]
@@ -164,8 +167,10 @@ struct WaitingReads: Sendable {
         for id in (waiting[hash.value] ?? []).sorted() { makeReady(id) }
     }
 
-    private mutating func makeReady(_ id: WaitingRead.ID) {
+    /// Makes a read ready, and gives it the reply of the fetch that it has shared, if any.
+    mutating func makeReady(_ id: WaitingRead.ID, after fetch: SharedFetch? = nil) {
         guard var read = take(id) else { return }
+        read.sharedReply = fetch?.reply
         read.state = .ready
         insert(read)
     }
@@ -192,10 +197,20 @@ struct WaitingReads: Sendable {
     }
 
     /// Removes and returns the next read to ask again, and gives up any that have timed out.
-    mutating func takeReady(at now: Instant, _ responder: inout Responder) -> WaitingRead? {
-        while let id = ready.popFirst() {
+    ///
+    /// A read that has its value waits for room instead, but no longer than a stalled client lives.
+    mutating func takeReady(hasRoom: Bool, at now: Instant, _ responder: inout Responder)
+        -> WaitingRead?
+    {
+        while let id = ready.first {
+            if !hasRoom, let read = self[id], read.sharedReply != nil,
+                now < read.deadline + Self.roomWait
+            {
+                return nil
+            }
+            ready.removeFirst()
             guard case .ready? = self[id]?.state, let read = take(id) else { continue }
-            if now < read.deadline { return read }
+            if now < read.deadline || read.sharedReply != nil { return read }
             giveUp(read, &responder)
         }
         return nil

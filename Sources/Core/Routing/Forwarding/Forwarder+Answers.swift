@@ -17,8 +17,8 @@ extension Forwarder {
     ///   - link: The link on which the frame arrived.
     ///   - heardAt: A time at or after the frame's arrival.
     ///   - responder: The event loop's responder.
-    /// - Returns: The request, if its reply may involve a fill lease. The caller must then handle
-    ///   the lease and call ``Responder/complete(_:with:isSoft:)``.
+    /// - Returns: The request, if it is a shared fetch or its reply may involve a fill lease. The
+    ///   caller must then complete it.
     /// - Throws: ``PeerFrameError/unasked`` if the frame is not a reply.
     mutating func receive(
         _ frame: PeerFrame, _ payload: UnsafeRawBufferPointer, over link: Int,
@@ -37,6 +37,11 @@ extension Forwarder {
             if frame.kind == .reply { over.pointee.outage = nil }
             endDelivery(request.slot, as: Delivery(frame, payload), &responder)
             return nil
+        }
+        if request.line == PendingRequest.sharedFetch {
+            guard frame.kind == .reply else { return request }
+            responder.effects.append(.finished(FinishedRequest(request, .answered, at: heardAt)))
+            return request
         }
         guard frame.kind == .reply else {
             handleRefusal(request, payload, frame.epoch, over, &responder)

@@ -13,6 +13,9 @@ public final class SendBuffer {
     /// The number of bytes already sent.
     @exclusivity(unchecked) private(set) var sent = 0
 
+    /// The number of times that bytes may have left the buffer.
+    @exclusivity(unchecked) private(set) var sends: UInt64 = 0
+
     /// Sends two parts at once, and returns the number of bytes that the socket has taken.
     ///
     /// The event loop sets this to spare large values a copy.
@@ -52,7 +55,10 @@ public final class SendBuffer {
     }
 
     /// Records that `count` more bytes were sent.
-    public func markSent(_ count: Int) { sent += count }
+    public func markSent(_ count: Int) {
+        sent += count
+        sends &+= 1
+    }
 
     /// Discards bytes that were already sent, so that a buffer that never empties stays bounded.
     public func dropSent() {
@@ -64,6 +70,7 @@ public final class SendBuffer {
 
     /// Discards all bytes, sent or not.
     public func removeAll() {
+        sends &+= 1
         bytes.removeAll()
         if bytes.capacity > Self.largestEmptyBytes { bytes = ByteWriter(capacity: 4_096) }
         sent = 0

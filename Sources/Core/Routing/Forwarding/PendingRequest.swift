@@ -25,7 +25,7 @@ struct PendingRequest: Sendable {
     let part: Int32
     /// The time by which the deadline was postponed, because the request waited for an owner.
     private var postponedMilliseconds: UInt16 = 0
-    /// The request's entry in its link's ``SentLines``, or ``noLine`` or ``owedDelete``.
+    /// The request's entry in its link's ``SentLines``, or ``noLine`` or another mark.
     var line = Self.noLine
     /// The number of retries so far, up to 255.
     var attempts: UInt8 = 0
@@ -75,6 +75,8 @@ struct PendingRequest: Sendable {
     static let noLine: Int16 = -1
     /// The value of ``line`` for a delete that has no client.
     static let owedDelete: Int16 = -2
+    /// The value of ``line`` for the read of a ``SharedFetch``, whose number is in ``slot``.
+    static let sharedFetch: Int16 = -3
 
     init(
         _ command: borrowing PeerCommand, of connection: ConnectionNumber, slot: Int,

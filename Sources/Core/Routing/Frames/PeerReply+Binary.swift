@@ -82,6 +82,11 @@ extension PeerReply {
         return found.value
     }
 
+    /// Returns the item in the reply to `gets` of one key, or nil if it is no hit of that key.
+    func hit(of key: [UInt8]) -> Item? {
+        bytes.starts(with: Array("VALUE ".utf8) + key + [UInt8(ascii: " ")]) ? item : nil
+    }
+
     /// The item parsed from a hit, whose first line has the form `VALUE key 7 5 12` or `VA 5 f7
     /// c12`.
     private var item: Item? {
@@ -114,7 +119,7 @@ extension PeerReply {
     }
 
     /// An item parsed from a reply.
-    private struct Item {
+    struct Item {
         let flags: UInt32
         let cas: UInt64
         /// True if the item is marked stale but still has its old value.

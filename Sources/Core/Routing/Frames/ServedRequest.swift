@@ -39,6 +39,8 @@ public struct ServedRequest: Sendable {
     var caller = Caller.nobody
     /// True if the reply must end with advice about its misses.
     var hasAdvice = false
+    /// True if only a piece of the reply is wanted.
+    var isPiece = false
     /// The offset of the reply frame in the buffer's bytes.
     ///
     /// `composed` is the same position, but also counts earlier values that the buffer only
@@ -76,6 +78,9 @@ public struct ServedRequest: Sendable {
         }
         header.encode(note: note, into: &reply.bytes)
     }
+
+    /// Refuses the request before any of its commands has run.
+    mutating func skip(as reason: ServeGate.Refusal) { (isOverdue, refusal) = (true, reason) }
 
     /// Refuses the rest of the request and returns true if too many bytes have been copied.
     mutating func endIfTooLarge(_ reply: borrowing ReplyBuffer) -> Bool {

@@ -67,7 +67,9 @@ public struct GuestPass: Equatable, Sendable {
             copy.reads = min(copy.reads, Self.readLimit)
             return .acknowledged(copy)
         case .forgotten where isLeaseLink, .prefixesDropped where isLeaseLink: return body
-        case .fillGivenUp where mayRead, .missGivenUp where mayRead, .flushSent: return body
+        case .fillGivenUp where mayRead, .missGivenUp where mayRead, .missUnseen where mayRead,
+            .flushSent:
+            return body
         case .release(var release):
             release.reads = min(release.reads, Self.readLimit)
             return .release(release)

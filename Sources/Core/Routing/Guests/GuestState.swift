@@ -92,7 +92,7 @@ extension ClusterRouter {
         case .lease(let lease):
             let end = min(lease.echo, now.instant) + copies.idleRenewals.leaseTime
             host.notify(.guest(.serves(owner, until: end)))
-        case .invalidation(let copy): answer = copies.invalidate(copy, of: owner, at: now.instant)
+        case .invalidation(let copy): answer = invalidate(copy, of: owner)
         case .recall(let session): answer = copies.revoke(session, of: owner)
         case .prefixRecall(let recall): answer = copies.drop(recall, of: owner, at: now.instant)
         case .hotKeys: _ = host.handle(message)

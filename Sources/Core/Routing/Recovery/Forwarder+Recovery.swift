@@ -46,6 +46,8 @@ extension Forwarder {
         guard request.line != PendingRequest.owedDelete else {
             return endDelivery(request.slot, as: .failed, &responder)
         }
+        // The router notices the loss of a shared fetch at the end of the turn.
+        guard request.line != PendingRequest.sharedFetch else { return }
         let kept = request.line < 0 ? nil : link.pointee.lines.take(request.line)
         var command = ParkedCommand(request, kept?.line ?? [], for: .owner)
         let isOvertaken = command.kind == .backedUpRead && responder.isWritten(after: request)

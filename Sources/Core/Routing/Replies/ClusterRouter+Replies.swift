@@ -20,13 +20,15 @@ extension ClusterRouter {
     /// Returns the number of a connection's reply queue, creating the queue if needed.
     @inlinable @inline(__always)
     public mutating func queue(of connection: inout RoutedConnection) -> ConnectionNumber {
-        if let queue = connection.queue { return queue }
-        return openQueue(&connection)
+        if isActive, let queue = connection.queue { return queue }
+        activate()
+        return number(of: &connection)
     }
 
+    /// Like ``queue(of:)``, for a caller that lets nothing wait.
     @usableFromInline
-    mutating func openQueue(_ connection: inout RoutedConnection) -> ConnectionNumber {
-        activate()
+    mutating func number(of connection: inout RoutedConnection) -> ConnectionNumber {
+        if let queue = connection.queue { return queue }
         let queue = responder.replies.connect(connection.client, isPeer: connection.isPeer)
         if connection.takesPartialReplies {
             responder.replies.connections.find(queue)?.pointee.slowReply = .waiting
@@ -36,6 +38,7 @@ extension ClusterRouter {
     }
 
     /// Makes the event loop run the router's turns, which a standalone node does not at first.
+    @usableFromInline
     mutating func activate() {
         if !isActive { readLease(at: now) }
         isActive = true
@@ -51,7 +54,7 @@ extension ClusterRouter {
     public mutating func release(
         _ reply: inout ReplyBuffer, of connection: RoutedConnection
     ) -> ReplyDelivery {
-        guard let queue = connection.queue, responder.replies.hasOutstanding(queue) else {
+        guard isActive, let queue = connection.queue, responder.replies.hasOutstanding(queue) else {
             return .send
         }
         return enqueue(&reply, of: queue)
@@ -115,6 +118,7 @@ extension ClusterRouter {
 
     /// Asks for a `reply` effect for a connection before the current iteration ends.
     public mutating func review(_ connection: ConnectionNumber) {
+        activate()
         responder.replies.review(connection)
     }
 

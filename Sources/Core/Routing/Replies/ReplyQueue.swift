@@ -64,6 +64,9 @@ struct ReplyQueue: ~Copyable {
     var readTurn = ReadWindow.Turn.none
     /// The commands waiting on this node for their keys' copies to be invalidated.
     var deferred: [DeferredCommand] = []
+    /// The read that is paused to share a fetch, and the reply of a read that has been routed.
+    var fetchWait: FetchWait?
+    var sharedReply: SharedReply?
     /// The early bytes of the first pending reply.
     var slowReply = SlowReply.State.off
     /// The writes that are not resent, because the client has hung up while one was waiting.
@@ -413,6 +416,7 @@ extension ReplyQueue {
     ///
     /// - Returns: True if that ends a wait for a fill.
     mutating func endPauses(_ effects: inout [RouterEffect]) -> Bool {
+        if deferred.isEmpty { unpause(.copies, &effects) }
         guard byteCount <= Self.byteLimit / 2 else { return false }
         if waitingCount <= slotLimit / 2 { unpause(.replies, &effects) }
         if waitingCount <= window / 2 { unpause(.reads, &effects) }
@@ -464,7 +468,8 @@ extension ReplyQueue {
         switch reason {
         case .replies, .reads, .order, .fill: waitingCount > 0 || hasReady || isDirty
         case .window: readTurn == .waiting || readTurn == .unfinished
-        case .buffer: true
+        case .copies: !deferred.isEmpty || isDirty
+        case .buffer, .fetch: true
         default: false
         }
     }

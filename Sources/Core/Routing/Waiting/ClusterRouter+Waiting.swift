@@ -82,5 +82,6 @@ extension ClusterRouter {
         responder.replies.connections.slotLimit = slots
         forwarder.links.busyRequests = linkRequests
         responder.readWindow.limitBytes = 1
+        deferred.limit.count = slots
     }
 }

@@ -32,6 +32,8 @@ public enum WaitReason: UInt8, CaseIterable, Sendable {
     case arcs
     /// The event loop must have memory for the large value that the client is sending.
     case buffer
+    /// A fetch of the key, which other reads share, must end.
+    case fetch
 
     // MARK: Parked commands
 
@@ -45,7 +47,7 @@ public enum WaitReason: UInt8, CaseIterable, Sendable {
     case lateAnswer
     /// Another client must fill the key; a meta get that asks to wait pauses its connection, too.
     case fill
-    /// The copies of the key must be invalidated.
+    /// The copies of the key must be invalidated; beyond the limit, the connection is paused too.
     case copies
 
     // MARK: Held replies
@@ -60,7 +62,7 @@ public enum WaitReason: UInt8, CaseIterable, Sendable {
     /// The longest wait, or nil if what it waits for has a deadline of its own.
     var timeout: Interval? {
         switch self {
-        case .replies, .reads, .order, .link, .window, .buffer, .copies: nil
+        case .replies, .reads, .order, .link, .window, .buffer, .fetch, .copies: nil
         // A table arrives within a heartbeat or two, unless this node is cut off from the leader.
         case .table: .milliseconds(300)
         // If the cluster cannot complete a flush in this time, the node resumes normal service.
@@ -91,7 +93,7 @@ public enum WaitReason: UInt8, CaseIterable, Sendable {
         case .opening, .restart: (4_096, 16 << 20)
         case .owner: (1_024, 4 << 20)
         case .fill: (16_384, 16 << 20)
-        case .copies: (16_384, .max)
+        case .copies: (16_384, 64 << 20)
         // These bytes are the values of one reply.
         case .flash: (65_536, 64 << 20)
         default: (.max, .max)

@@ -24,7 +24,8 @@ extension DataLoop {
         let connection = windows[window].connection
         let route = router.route(
             batch.commands + slot, key, hash, place, isAlone: line == 0..<windows[window].count,
-            of: &connection.pointee.routing)
+            of: &connection.pointee.routing,
+            region: sharesMemory ? clients.provideRegion(for: connection)?.number : nil)
         if case nil = route { connection.state.pause() }
         return route
     }
@@ -110,6 +111,14 @@ extension DataLoop {
                 part(of: step, isRead: verb == .get || verb == .gets))
             countClientKey(of: entry)
             counters.add(.forwardedKeys, 1)
+        case .shared:
+            isAnswered = true
+            if sampling.detector.countDown() {
+                takeSample(entry, key, CommandResult(.hit), replyStart: before)
+            }
+            countClientKey(of: entry)
+            counters.add(.forwardedKeys, 1)
+            counters.add(.sharedReads, 1)
         case .answered(let result, let isFromRegion):
             isAnswered = true
             if isFromRegion {

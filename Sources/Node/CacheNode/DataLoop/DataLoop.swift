@@ -316,6 +316,7 @@ struct DataLoop: ~Copyable {
                     isNodeResting: { [shared] in shared.rest.isResting })
             else { return }
             clients.maintainBuffers(&router)
+            router.restIfIdle()
             acceptor.resume()
             acceptor.admitAdministrators(for: &clients)
             if number == 0 { acceptor.checkStart(at: time.instant) }

@@ -33,9 +33,6 @@ enum NearKeyReport {
     ) -> String? {
         guard shared.hotKeys.mode == .on else { return "mode" }
         if !isHot, key.withUnsafeBytes(shared.hotKeys.forbidsCopies) { return "forbidden" }
-        var item = CoherenceMessage.Account.Key(key)
-        item.describeItem(KeyHash(of: key.span.bytes).value, shared, shared.clock.reading)
-        if item.valueBytes ?? 0 > RegionShape.valueLimit { return "too_large" }
         return switch facts.refusal {
         case .unprofitable: "unprofitable"
         case .directoryFull: "directory_full"

@@ -46,7 +46,8 @@ struct NodeTotals: Sendable {
             loops[counter.rawValue] = shared.counters.reduce(0) { kind.combining($0, $1[counter]) }
         }
         shards.commands.addReads(
-            hits: self[.lockFreeReads] &+ self[.regionHits], misses: self[.regionMisses])
+            hits: self[.lockFreeReads] &+ self[.regionHits] &+ self[.sharedReads],
+            misses: self[.regionMisses])
     }
 
     /// Creates zero totals.

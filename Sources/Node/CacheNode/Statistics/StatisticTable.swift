@@ -222,6 +222,10 @@ extension Statistic {
             .loop(.copyReads), .counter, cluster: "copy_reads",
             .metric("kiln_copy_reads_total", "Reads served from this node's copies.")),
         Statistic(
+            .loop(.sharedReads), .counter, cluster: "shared_reads",
+            .metric(
+                "kiln_shared_reads_total", "Reads served from a fetch that several could share.")),
+        Statistic(
             .loop(.copies), .gauge, cluster: "copies",
             .metric("kiln_copies", "Copies of other nodes' keys held by this node.")),
         Statistic(

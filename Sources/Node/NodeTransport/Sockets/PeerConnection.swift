@@ -416,9 +416,11 @@ open class PeerConnection {
                 tls?.send(descriptor, rest)
                 ?? send(descriptor, rest.baseAddress, rest.count, Int32(MSG_NOSIGNAL))
             if count < 0 && errno == EINTR { continue }
-            if count < 0 && errno == EAGAIN { break }
-            guard count >= 0 else { throw failure }
-            outgoing.markSent(count)
+            let isFull = count < 0 && errno == EAGAIN
+            guard count >= 0 || isFull else { throw failure }
+            // TLS may have sent some records although it reports a full socket.
+            outgoing.markSent(max(0, count))
+            if isFull { break }
         }
         let isDone = unsent == 0
         outgoing.dropSent()

@@ -33,8 +33,6 @@ struct WhyAnswer: ClusterAnswer {
         private static func reason(_ refusal: String, _ balance: String) -> String {
             switch refusal {
             case "unprofitable": "its recent copies cost \(balance)"
-            case "too_large":
-                "the value does not fit in 1 MiB with its key, the limit for shared memory"
             case "forbidden": "the policy for its prefix forbids copies"
             case "directory_full": "the owner cannot track more copies; raise its -m"
             case "mode": "the owner does not run with --hot-keys on"

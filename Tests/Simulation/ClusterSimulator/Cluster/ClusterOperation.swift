@@ -79,6 +79,8 @@ final class ClusterOperation {
     /// The machine that sends this delete because it owes it; nil for a client's command.
     var debtor: Int?
     var isOwed: Bool { debtor != nil }
+    /// True for the read of a shared fetch, which no client has sent.
+    var isShared: Bool { caller == .severalClients }
     /// True if a copy answered the read while copies of discarded items were being recalled.
     var mayReadRecalledCopy = false
     /// The bound of the address at which the command was read; 0 if it had none.
@@ -89,7 +91,7 @@ final class ClusterOperation {
     var (isPart, isBehindFlush) = (false, false)
     /// The backup that must confirm the write.
     var backup: BackupOfWrite?
-    /// The values that earlier executions of a repeated read have found.
+    /// The values that earlier executions of a repeated read, or shared fetches, have found.
     var earlierValues: [StoredValue] = []
     /// True if the owner was lost with this write, and its backup node went on without it.
     var isLost = false

@@ -5,6 +5,9 @@ internal import Routing
 extension WholeCluster {
     /// Gives the loops of some processes limits that a few commands reach.
     mutating func tightenLimits(of loop: ClusterLoop) {
+        if delays.chance(permille: 400) {
+            loop.router.shrinkValues(large: 1, piece: Int(delays.within(8...40)))
+        }
         guard delays.chance(permille: 300) else { return }
         loop.router.tightenLimits(
             slots: 2 + Int(delays.within(0...6)), linkRequests: 1 + Int(delays.within(0...5)))
@@ -16,8 +19,9 @@ extension WholeCluster {
     ) {
         let isForLink = loop.router.isPaused(connection.number, for: .link)
         let isForArcs = loop.router.isPaused(connection.number, for: .arcs)
-        world.coverage.add(
-            isForArcs ? .returnsAwaited : isForLink ? .linksAwaited : .readWindowsAwaited)
+        let isForFetch = loop.router.isPaused(connection.number, for: .fetch)
+        let other: CoverageEvent = isForFetch ? .fetchesAwaited : .readWindowsAwaited
+        world.coverage.add(isForArcs ? .returnsAwaited : isForLink ? .linksAwaited : other)
         if isForArcs { returnAwaitedUntil = world.now + Self.returnPatience }
         world.note("\(operation.brief) is not admitted at m\(loop.address.machine)")
         // The earlier keys of its line are answered meanwhile.

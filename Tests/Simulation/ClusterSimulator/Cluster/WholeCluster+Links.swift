@@ -214,7 +214,7 @@ extension WholeCluster {
     mutating func sendFrames(of loop: ClusterLoop) throws(Finding) {
         for link in loop.links where link.state == .open && link.output.unsent > 0 {
             let bytes = Array(link.output.bytes.unsafeBytes)
-            link.output.bytes.removeAll()
+            link.output.removeAll()
             var rest = bytes[...]
             while link.state == .open, let header = PeerFrame(taking: &rest) {
                 let payload = Array(rest.prefix(header.payloadCount))
@@ -239,7 +239,7 @@ extension WholeCluster {
             let text = Array(payload[header.noteCount...])
             operations =
                 request.connection == .nobody
-                ? [try owedDelete(text, of: address.machine)]
+                ? [try ownRequest(text, of: address.machine)]
                 : try self.operations(in: text, request.connection, request.slot, loop)
         } else if header.kind == .request {
             world.coverage.add(.timeQuestions)

@@ -28,7 +28,7 @@ public enum CoverageEvent: Int, CaseIterable, Sendable {
     case prefixFlushes, prefixFlushesDone, flushesForgotten, flushedCopies, tablesQueued
     // Whole nodes: loops and clients.
     case hits, misses, refusals, outcomesUnknown, clientsGaveUp, connectionsHeld, turnsInterrupted
-    case linksAwaited, readWindowsAwaited, slowReads
+    case linksAwaited, readWindowsAwaited, slowReads, fetchesAwaited, sharedReplies
     case withheld, ownersUnreachable, forwards, forwardsGivenUp, linksDropped
     case refusedBehind, refusedExpired, refusedWithheld, refusedMoved, timeQuestions
     case cutOffs, framesOfSeveralKeys, controlsStarved
@@ -169,7 +169,7 @@ extension CoverageEvent {
         .prefixFlushes, .prefixFlushesDone, .flushesForgotten, .flushedCopies, .tablesQueued,
         .fullDisks, .allDisksSlow, .partialSaves, .hits, .misses, .refusals, .outcomesUnknown,
         .clientsGaveUp, .connectionsHeld,
-        .linksAwaited, .readWindowsAwaited, .slowReads,
+        .linksAwaited, .readWindowsAwaited, .slowReads, .fetchesAwaited, .sharedReplies,
         .turnsInterrupted, .withheld, .ownersUnreachable, .forwards, .forwardsGivenUp,
         .linksDropped, .refusedBehind, .refusedExpired, .refusedWithheld, .refusedMoved,
         .timeQuestions, .cutOffs, .splits, .replications, .emptiedDisks, .evictions,

@@ -121,6 +121,7 @@ extension WholeCluster {
             for operation in line {
                 let place = place(operation.forwarded, operation, isFirst: true, .peer(peer), loop)
                 _ = try execute(operation, place, isPart: line.count > 1, .peer(peer), frame, loop)
+                if operation.isShared { offerValue(of: operation) }
             }
             if line.first?.forwarded.isRetrieval == true { loop.reply.bytes.append(ReplyText.end) }
         }
@@ -146,6 +147,7 @@ extension WholeCluster {
             // Such a guest's clients ask for keys outside its prefix on purpose.
             return
         } catch { throw Finding("messages survive their encoding", "\(frame.header): \(error)") }
+        noteUnseenMiss(in: frame, loop)
         try judge(frame, answer: Array(loop.reply.bytes.unsafeBytes[start...]), loop)
     }
 
@@ -161,10 +163,12 @@ extension WholeCluster {
             return try execute(operation, notBefore: notBefore, isPart: isPart, end, frame, loop)
         }
         let (wire, isAlone) = (end.wire(of: operation), !isPart && loop.isAlone(end))
+        feignCrowd(before: operation, loop)
+        let region = loop.region(of: end)?.number
         let route = keys[operation.key].withUnsafeBytes {
             loop.router.route(
-                [wire.command], $0, hashes[operation.key], place, isAlone: isAlone, of: &end.routing
-            )
+                [wire.command], $0, hashes[operation.key], place, isAlone: isAlone,
+                of: &end.routing, region: region)
         }
         guard let route else { return nil }
         return try dispatch(operation, route, isPart: isPart, end, loop)
@@ -174,16 +178,13 @@ extension WholeCluster {
         _ operation: ClusterOperation, _ route: KeyRoute, isPart: Bool, _ end: ClusterEnd,
         _ loop: ClusterLoop
     ) throws(Finding) -> Bool {
-        let (key, regions) = (keys[operation.key], loop.host.memory.regions)
+        let (key, region) = (keys[operation.key], loop.region(of: end))
         let (slot, shard) = (loop.router.nextReply(of: end.number), hashes[operation.key])
-        var (seen, region): (StoredValue?, NearMemory?) = (nil, nil)
+        var seen: StoredValue?
         if case .copy = route {
             seen = loop.shard(of: shard).peek(key, notBefore: .lowest, at: loop.clocks)
         }
         if case .client(let connection) = end { connection.noteDispatch(of: operation) }
-        if case .client(let connection) = end, !regions.isEmpty {
-            region = regions[connection.client % regions.count]
-        }
         let hotReply = loop.hotReply(for: shard) {
             end.wire(of: operation).withCommand(key, isPart: isPart) {
                 loop.router.readHot(
@@ -208,6 +209,9 @@ extension WholeCluster {
                 seen = region?.copy(of: key)?.item
             }
             try judgeCopy(seen, readBy: operation, end, loop)
+            return true
+        case (.shared, .client):
+            world.coverage.add(.sharedReplies)
             return true
         case (.forwarded, .client(let connection)) where isPart:
             // The router sends the keys gathered so far if a `gat` has two for one owner.
