@@ -159,6 +159,9 @@ public struct RegionPart: ~Copyable {
         }
         guard value.count <= budget.limit / 2 else { return false }
         snapshots.dropUnused()
+        // Other parts and unread replies share the budget, and this part cannot free their bytes.
+        let own = outside.reduce(0) { $0 + $1.snapshot.view.value.count }
+        guard budget.usedBytes - own + value.count <= budget.limit else { return false }
         while budget.usedBytes + value.count > budget.limit,
             let hash = outside.map(\.copy.hash).min(by: { reads(of: $0) ?? 0 < reads(of: $1) ?? 0 }
             ),

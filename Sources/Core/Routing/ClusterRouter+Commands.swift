@@ -23,7 +23,7 @@ extension ClusterRouter {
         of connection: ConnectionNumber, behind reply: inout ReplyBuffer
     ) {
         if command.failure.isOfChange {
-            copies.near?.prepare(command, to: member, forwarder, shared.crowds)
+            copies.near?.prepare(command, to: member, forwarder, responder.shared.crowds)
             fills.held.remove(command.hash, of: connection)
         }
         if reply.count > 0 {
@@ -70,7 +70,7 @@ extension ClusterRouter {
     func invalidate(_ request: CoherenceMessage.Invalidation, of owner: NodeID)
         -> CoherenceMessage.Body?
     {
-        copies.invalidate(request, of: owner, shared.crowds, at: now.instant)
+        copies.invalidate(request, of: owner, responder.shared.crowds, at: now.instant)
     }
 
     /// Invalidates all copies of keys that are no longer hot.

@@ -54,7 +54,7 @@ extension ClusterRouter {
                 let grants =
                     frame.noteCount == 0
                     ? [] : try copies.applyNote(frame, payload, over: link, forwarder)
-                if text.count >= shared.crowds.largeBytes {
+                if text.count >= responder.shared.crowds.largeBytes {
                     let asked = forwarder.links[link]?.pointee.state.open?.pointee
                         .request(frame.identifier)
                     noteLargeValues(in: PeerReply(text), asked: asked?.hash)
@@ -105,8 +105,8 @@ extension ClusterRouter {
             case .retained(let release): copies.near?.releaseLater(release.hashes, of: sender)
             case .copy(let copy):
                 copies.store(copy, writtenSince: ownBound, at: now)
-                if let count = copy.item?.value.count, count >= shared.crowds.largeBytes {
-                    shared.crowds.noteLarge(
+                if let count = copy.item?.value.count, count >= responder.shared.crowds.largeBytes {
+                    responder.shared.crowds.noteLarge(
                         KeyHash(of: copy.key.span.bytes), bytes: count, at: time)
                 }
             case .acknowledged(let copy):

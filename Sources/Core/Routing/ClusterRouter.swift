@@ -12,7 +12,6 @@
 //     GatheredLine      a multi-key retrieval whose keys have several owners
 //     CopyKeeper        copies of other nodes' keys; on a near node, through its `NearKeeper`
 //     LoopCopies        the loop's own copies of its hottest keys, which it reads without a lock
-//     SharedReads       the fetches that the reads of a crowded key wait for
 //     DeferredCommands  writes that wait until copies of this node's keys are invalidated
 //     LoopFills         fill leases, and the reads that wait for them
 //     LoopHandOffs      incoming and outgoing arcs
@@ -41,7 +40,6 @@ public struct ClusterRouter: ~Copyable {
     @usableFromInline var routed = RoutedCommands()
     var copies: CopyKeeper
     @usableFromInline var loopCopies: LoopCopies
-    var shared = SharedReads()
     var deferred: DeferredCommands
     var fills: LoopFills
     var handOffs: LoopHandOffs
@@ -120,7 +118,7 @@ public struct ClusterRouter: ~Copyable {
     deinit {
         gate?.deinitialize(count: 1).deallocate()
         loopCopies.slots.deallocate()
-        shared.crowds.entries.deallocate()
+        responder.shared.crowds.entries.deallocate()
         outages.groupBounds?.deallocate()
     }
 
@@ -210,9 +208,9 @@ public struct ClusterRouter: ~Copyable {
             for hash in deferred.step(at: now.instant) { runQueue(hash) }
             deferred.tellHolders(&forwarder, &responder)
         }
-        if !shared.fetches.isEmpty { finishSharingTurn() }
+        if !responder.shared.fetches.isEmpty { finishSharingTurn() }
         if fills.isBusy { finishFillTurn(hasRoom: hasRoom) }
-        shared.room = hasRoom ? LoopFills.turnBytes : 0
+        responder.shared.room = hasRoom ? LoopFills.turnBytes : 0
         if !values.isEmpty { finishFlashTurn(hasRoom: hasRoom) }
         if restart.isBusy { restart.step(host, forwarder, guests, &responder) }
         if !responder.replies.lingering.isEmpty { responder.replies.cutIdle() }
@@ -253,7 +251,7 @@ public struct ClusterRouter: ~Copyable {
             return now
         }
         if fills.isBusy { next = min(next, fills.nextDeadline(after: now)) }
-        if !shared.fetches.isEmpty { next = min(next, sharingDeadline) }
+        if !responder.shared.fetches.isEmpty { next = min(next, sharingDeadline) }
         if deferred.isWaiting { next = min(next, deferred.nextDeadline) }
         if handOffs.isActive { next = min(next, handOffs.nextDeadline(after: now)) }
         if !values.isEmpty { next = min(next, values.nextDeadline(after: now)) }

@@ -79,7 +79,9 @@ extension ClusterRouter {
             throw BrokenInvariant(description: broken)
         }
         for pause in responder.waits.paused where pause.reason == .fetch && pause.subject != 0 {
-            guard !shared.fetches.contains(where: { $0.number == pause.subject }) else { continue }
+            guard !responder.shared.fetches.contains(where: { $0.number == pause.subject }) else {
+                continue
+            }
             throw BrokenInvariant(description: "\(pause.connection) waits for no fetch")
         }
         let heldRequests = responder.waits.replies.requests()

@@ -18,6 +18,8 @@ import Testing
         }
         var note = NearFetchesTests.note
         note.repeated = RepeatedWrite(id: 1, epoch: 2)
+        note.piece = ReplyPiece(start: 3, count: 4)
+        note.fetches[0].awaitsChange = true
         #expect(try NearNote(protobuf: schema.pass(note.protobuf, as: "NearNote")) == note)
         #expect(schema.unmet.isEmpty, "never compared")
     }

@@ -77,7 +77,7 @@ import Testing
     @Test("there is a message of every kind to test with")
     func coversAllKinds() {
         let kinds = Self.bodies.map { String("\($0)".prefix { $0 != "(" }) }
-        #expect(Set(kinds).count == 24, "\(kinds)")
+        #expect(Set(kinds).count == 25, "\(kinds)")
     }
 
     @Test("what is cut off is an error, at every byte of every kind")

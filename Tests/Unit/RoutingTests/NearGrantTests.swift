@@ -55,6 +55,14 @@ import Testing
         !bench.withCommand(text) { bench.submit($0, of: client) }.hasRun
     }
 
+    @Test("a near node cannot ask for a piece of any size")
+    func limitsPieces() throws {
+        var note = NearNote()
+        note.piece = ReplyPiece(start: 1, count: 1 << 30)
+        _ = try exchange(note)
+        #expect(bench.router.deferred.servedPiece?.piece.count == Pieces.usualBytes)
+    }
+
     @Test("a grant describes the item, and the next write waits for the holder")
     func grants() throws {
         _ = bench.run("ms \(key) 2 F5 E9 T100\r\nab\r\n", of: client)

@@ -357,6 +357,7 @@ extension ClusterRouter {
     fileprivate mutating func answer(
         _ read: NearRead, of connection: ConnectionNumber?, into reply: inout ReplyBuffer
     ) -> CommandResult? {
-        copies.answer(read, of: connection, forwarder, responder, shared.crowds, into: &reply)
+        copies.answer(
+            read, of: connection, forwarder, responder, responder.shared.crowds, into: &reply)
     }
 }

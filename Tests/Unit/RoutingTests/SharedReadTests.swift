@@ -67,7 +67,8 @@ import Testing
     private func crowd(isLarge: Bool = false) {
         if isLarge {
             bench.router.shrinkValues(large: 1, piece: Pieces.usualBytes)
-            bench.router.shared.crowds.noteLarge(bench.hash(key), bytes: 1 << 20, at: bench.now)
+            bench.router.responder.shared.crowds.noteLarge(
+                bench.hash(key), bytes: 1 << 20, at: bench.now)
         }
         bench.router.noteCrowd(of: bench.hash(key))
     }
@@ -160,6 +161,18 @@ import Testing
             bench.pass(milliseconds: 1)
         }
         #expect(bench.paused.isEmpty && bench.requests(1).isEmpty)
+    }
+
+    @Test func aQueuedReplyWaitsOnlyBrieflyForClientsThatDoNotRead() throws {
+        crowd(isLarge: true)
+        let client = connect()
+        #expect(send(client) == "paused")
+        answer(try sent(), "a")
+        bench.turn(hasRoom: false)
+        #expect(send(client, isAlone: false) == "paused")
+        bench.host.now = bench.now + SharedReads.roomWait
+        bench.turn(hasRoom: false)
+        #expect(send(client, isAlone: false) == hit("a"))
     }
 
     @Test func thereAreOnlySoManyFetches() {

@@ -87,7 +87,8 @@ extension ClusterRouter {
             let read = NearRead(
                 command: command, region: region, member: member, isToHolder: isToHolder)
             let result = copies.answer(
-                read, of: connection.queue, forwarder, responder, shared.crowds, into: &reply)
+                read, of: connection.queue, forwarder, responder, responder.shared.crowds,
+                into: &reply)
             if let result { return .answered(result, isFromRegion: true) }
         }
         let queue = queue(of: &connection)

@@ -61,9 +61,10 @@ extension ClusterRouter {
         let route = chooseRoute(
             command, key.bytes, hash, place, isAlone: isAlone, of: connection.queue)
         if case .other(let owner) = place, command.pointee.isAnsweredByCopy,
+            case let number = queue(of: &connection),
             wait != nil
-                || shared.crowds.count(
-                    hash, of: connection.client, isAlone: isAlone, at: now.instant)
+                || responder.shared.crowds.count(
+                    hash, of: number, isAlone: isAlone, at: now.instant)
         {
             switch share(
                 command, key, hash, route, isAlone: isAlone, after: wait, region: region(),

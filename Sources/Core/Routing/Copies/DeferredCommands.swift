@@ -352,7 +352,8 @@ extension DeferredCommands {
                 && host.use(grant.hash) { $0.rounds.isAboutToChange(grant.hash, at: now.instant) }
         }
         let isGranted = answer.grants.first?.kind == .value
-        let piece = note.piece.flatMap { $0.start > 0 || isGranted ? $0 : nil }
+        var piece = note.piece.flatMap { $0.start > 0 || isGranted ? $0 : nil }
+        if piece?.count ?? 0 > Pieces.usualBytes { piece?.count = Pieces.usualBytes }
         let bytes = answer.grants.isEmpty ? nil : answer.protobuf
         replyNote =
             bytes == nil && piece == nil

@@ -164,7 +164,7 @@ struct NearKeeper {
             for: wanted, hash, of: read.member, in: read.region.number, isLarge: isLarge, forwarder)
     }
 
-    /// Adds a request for a copy to a member's next frame, and returns its number if it may be sent.
+    /// Adds a request for a copy to a member's next frame, and returns its number if it is sent.
     func ask(
         for wanted: consuming NearFetch, _ hash: KeyHash, of member: Int, in region: Int,
         isLarge: Bool, _ forwarder: borrowing Forwarder

@@ -64,6 +64,8 @@ struct WaitingRead: Sendable {
     /// True once the read has waited for a shared fetch, and the reply that it has brought.
     var hasShared = false
     var sharedReply: SharedReply?
+    /// The time until which that reply may wait for room.
+    var roomEnd = Instant.distantPast
 
     var id: ID { ID(request) }
 

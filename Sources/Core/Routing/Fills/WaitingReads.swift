@@ -19,9 +19,6 @@ struct WaitingReads: Sendable {
     /// It is then asked again anyway, because the key may have a new owner.
     private static let retryDelay = Interval.milliseconds(500)
 
-    /// The time beyond its deadline for which a read that has its value waits for room.
-    private static let roomWait = Interval.seconds(3)
-
     private var reads: [ConnectionNumber: [WaitingRead]] = [:]
     /// The reads that wait for a lease to end, keyed by the key's hash.
     private var waiting: [UInt64: Set<WaitingRead.ID>] = [:]
@@ -168,9 +165,11 @@ struct WaitingReads: Sendable {
     }
 
     /// Makes a read ready, and gives it the reply of the fetch that it has shared, if any.
-    mutating func makeReady(_ id: WaitingRead.ID, after fetch: SharedFetch? = nil) {
+    mutating func makeReady(
+        _ id: WaitingRead.ID, after fetch: SharedFetch? = nil, roomEnd: Instant = .distantPast
+    ) {
         guard var read = take(id) else { return }
-        read.sharedReply = fetch?.reply
+        (read.sharedReply, read.roomEnd) = (fetch?.reply, roomEnd)
         read.state = .ready
         insert(read)
     }
@@ -198,14 +197,12 @@ struct WaitingReads: Sendable {
 
     /// Removes and returns the next read to ask again, and gives up any that have timed out.
     ///
-    /// A read that has its value waits for room instead, but no longer than a stalled client lives.
+    /// A read that has its value does not time out, and briefly waits for room.
     mutating func takeReady(hasRoom: Bool, at now: Instant, _ responder: inout Responder)
         -> WaitingRead?
     {
         while let id = ready.first {
-            if !hasRoom, let read = self[id], read.sharedReply != nil,
-                now < read.deadline + Self.roomWait
-            {
+            if !hasRoom, let read = self[id], read.sharedReply != nil, now < read.roomEnd {
                 return nil
             }
             ready.removeFirst()

@@ -64,9 +64,6 @@ struct ReplyQueue: ~Copyable {
     var readTurn = ReadWindow.Turn.none
     /// The commands waiting on this node for their keys' copies to be invalidated.
     var deferred: [DeferredCommand] = []
-    /// The read that is paused to share a fetch, and the reply of a read that has been routed.
-    var fetchWait: FetchWait?
-    var sharedReply: SharedReply?
     /// The early bytes of the first pending reply.
     var slowReply = SlowReply.State.off
     /// The writes that are not resent, because the client has hung up while one was waiting.

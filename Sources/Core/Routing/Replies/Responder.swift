@@ -17,6 +17,8 @@ public struct Responder: ~Copyable {
     var readWindow = ReadWindow()
     /// The reads whose replies are too large to be awaited at once.
     var postponed = PostponedReads()
+    /// The fetches that the reads of crowded keys wait for.
+    var shared = SharedReads()
     /// On a near node, the outcomes of its clients' commands.
     var tally = CommandTally()
     /// The effects for the event loop to carry out, in order.

@@ -25,6 +25,9 @@ struct WaitingKeys {
 
     /// The connection's last request, whose reads alone may wait for a fill.
     var request = ClientRequest()
+    /// The read that is paused to share a fetch, and the reply of a read that has been routed.
+    var fetchWait: FetchWait?
+    var sharedReply: SharedReply?
 
     /// The bits of the keys that have pending writes, and the reply slot of the latest write.
     private var written: (bits: UInt64, slot: Int) = (0, -1)

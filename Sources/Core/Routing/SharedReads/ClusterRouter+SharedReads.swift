@@ -8,7 +8,7 @@
 //    connection's next command, and had no pending command on its key in front of it.
 // 2. A later read waits only for a value that may be large, or for a likely copy.
 // 3. Only hits are shared, because the owner must see each miss to give out its fill lease.
-// 4. A reply that must be queued is a copy, so a large one waits while others are unread.
+// 4. A reply that must be queued is a copy, so a large one briefly waits for unread ones.
 // 5. A fetch is never repeated after a failure. Its reads are then forwarded, and recover as usual.
 internal import Coherence
 internal import DataPlane
@@ -30,6 +30,9 @@ struct SharedReads: ~Copyable {
     /// The time before a request is sent again, and between two looks at another loop's fetch.
     static let retryDelay = Interval.milliseconds(1)
 
+    /// The longest time for which a reply waits while other clients leave theirs unread.
+    static let roomWait = Interval.milliseconds(200)
+
     var crowds = Crowds()
     var fetches: [SharedFetch] = []
     var lastNumber: UInt64 = 0
@@ -44,11 +47,13 @@ extension ClusterRouter {
 
     /// Lowers the sizes of large values and of their pieces, so that a simulation's reach them.
     package mutating func shrinkValues(large: Int, piece: Int) {
-        (shared.crowds.largeBytes, shared.pieceBytes) = (large, piece)
+        (responder.shared.crowds.largeBytes, responder.shared.pieceBytes) = (large, piece)
     }
 
     /// Makes the next reads of a key share their fetches, as the simulator's few clients would not.
-    package func noteCrowd(of hash: KeyHash) { shared.crowds.noteCrowd(hash, at: now.instant) }
+    package func noteCrowd(of hash: KeyHash) {
+        responder.shared.crowds.noteCrowd(hash, at: now.instant)
+    }
 
     // MARK: Reads
 
@@ -57,7 +62,7 @@ extension ClusterRouter {
     mutating func takeFetchWait(of connection: inout RoutedConnection) -> FetchWait? {
         connection.hasFetchWait = false
         let queue = connection.queue.flatMap { responder.replies.connections.find($0) }
-        return queue?.pointee.fetchWait.take().flatMap { $0.epoch == epoch ? $0 : nil }
+        return queue?.pointee.keys.fetchWait.take().flatMap { $0.epoch == epoch ? $0 : nil }
     }
 
     /// Pauses a client's read until a fetch ends, or gives it the reply of one that has.
@@ -71,40 +76,44 @@ extension ClusterRouter {
             let link = forwarder.links.number(at: member).flatMap({ forwarder.links[$0] }),
             let queue = responder.replies.connections.find(queue(of: &connection))
         else { return .none }
-        shared.crowds.noteRegion(region, of: hash)
         let isResumed = earlier?.hash == hash
         var wait = earlier.flatMap { isResumed ? $0 : nil } ?? FetchWait(hash: hash, epoch: epoch)
         let isMeta = command.pointee.verb == .metaGet
         let isBehind = responder.replies.mustFollow(hash, of: queue.pointee.number)
         let isCopied = hasCopy(key, hash, route, region)
         if isCopied || wait.fetch?.reply != nil, !isAlone || !queue.pointee.isEmpty, isResumed,
-            !takeRoom(for: hash)
+            now.instant < wait.roomEnd ?? .distantFuture, !takeRoom(for: hash)
         {
+            wait.roomEnd = wait.roomEnd ?? now.instant + SharedReads.roomWait
             let end = now.instant + SharedReads.retryDelay
             responder.pause(queue.pointee.number, for: .fetch, on: 0, until: end)
-            (queue.pointee.fetchWait, connection.hasFetchWait) = (wait, true)
+            (queue.pointee.keys.fetchWait, connection.hasFetchWait) = (wait, true)
             return .paused
         }
         if let reply = wait.fetch.take()?.reply, !isCopied, !isBehind,
             !isMeta || reply.servesMetaGets
         {
-            queue.pointee.sharedReply = reply
+            queue.pointee.keys.sharedReply = reply
             return .answered
         }
-        guard let crowd = shared.crowds[hash], crowd.absenceEnd <= now.instant,
+        guard let crowd = responder.shared.crowds[hash], crowd.absenceEnd <= now.instant,
             link.pointee.takesRequests, wait.count < SharedReads.waitLimit
         else { return .none }
         let isLarge = crowd.size == .large
         let overlaps =
-            crowd.reads > 1 && crowd.hasSeveralReaders
-            && (routed.isCalm(member) || link.pointee.state.open?.pointee.awaitedReads != 0)
+            crowd.hasSeveralReaders
+            && (crowd.previous.turn == now.instant
+                || responder.replies.mustFollow(hash, of: crowd.previous.connection))
         guard isLarge || isAlone && !isBehind, crowd.isCrowded || !isCopied || overlaps,
             !isMeta || isLarge && (region != nil || route.held != nil), Command.isText(key.bytes)
         else { return .none }
         let isCrowded = crowd.isCrowded || isResumed || overlaps
         if isBehind || !isAlone && !isResumed {
             // The earlier commands go first, so that the read may use a copy or a fetch.
-            guard isCrowded, crowd.hasSeveralReaders || isResumed else { return .none }
+            // That delays the later ones by a round trip, which only a long transfer outweighs.
+            let isWorthwhile =
+                crowd.hasSeveralReaders && crowd.bytes >= responder.shared.pieceBytes / 2
+            guard isCrowded, isWorthwhile || isResumed else { return .none }
             if isResumed, isBehind {
                 responder.pause(queue, for: .order)
             } else {
@@ -114,22 +123,24 @@ extension ClusterRouter {
             guard !isCopied, isCrowded || isLarge,
                 let fetch = fetch(key, hash, route, region, crowd, wait.count, mayAsk: isCrowded)
             else { return .none }
-            if isCrowded, !crowd.isCrowded { shared.crowds.noteCrowd(hash, at: now.instant) }
+            if isCrowded, !crowd.isCrowded {
+                responder.shared.crowds.noteCrowd(hash, at: now.instant)
+            }
             fetch.readers += 1
             wait.count += 1
             if fetch.isUnsent(forwarder.links) { wait.fetch = fetch }
             responder.pause(queue.pointee.number, for: .fetch, on: fetch.number)
         }
-        queue.pointee.fetchWait = wait
+        queue.pointee.keys.fetchWait = wait
         connection.hasFetchWait = true
         return .paused
     }
 
     /// Returns true if this turn may copy a key's value into a reply queue, and counts it.
     mutating func takeRoom(for hash: KeyHash) -> Bool {
-        guard let bytes = shared.crowds.size(ofLarge: hash) else { return true }
-        guard shared.room > 0 else { return false }
-        shared.room -= bytes
+        guard let bytes = responder.shared.crowds.size(ofLarge: hash) else { return true }
+        guard responder.shared.room > 0 else { return false }
+        responder.shared.room -= bytes
         return true
     }
 
@@ -139,7 +150,7 @@ extension ClusterRouter {
         _ read: KeyedCommand, of connection: RoutedConnection, into reply: inout ReplyBuffer
     ) -> Bool {
         let queue = connection.queue.flatMap { responder.replies.connections.find($0) }
-        guard let shared = queue?.pointee.sharedReply.take() else { return false }
+        guard let shared = queue?.pointee.keys.sharedReply.take() else { return false }
         withExtendedLifetime(shared) { read.answer(with: shared.about, shared.value, into: &reply) }
         return true
     }
@@ -156,13 +167,16 @@ extension ClusterRouter {
             reply.withUnsafeBytes { responder.complete(read.request, with: $0) }
             return reply.count
         }
-        let unsent = shared.fetches.last { $0.hash == hash && $0.isUnsent(forwarder.links) }
-        guard !read.hasShared, shared.crowds[hash]?.size == .large,
+        let unsent = responder.shared.fetches.last {
+            $0.hash == hash && $0.isUnsent(forwarder.links)
+        }
+        guard !read.hasShared, responder.shared.crowds[hash]?.size == .large,
             unsent != nil || fills.reads.hasReady, let key = forwarder.parser.key(of: read.text),
-            Command.isText(key.span.bytes), unsent?.key ?? key == key,
+            read.request.verb != .metaGet || unsent != nil, Command.isText(key.span.bytes),
+            unsent?.key ?? key == key,
             let member = forwarder.table?.topology.memberIndex(of: owner),
             let fetch = unsent
-                ?? ask(key, hash, member: member, region: shared.crowds[hash]?.region)
+                ?? ask(key, hash, member: member, region: nil)
         else { return nil }
         var waiting = read
         (waiting.state, waiting.hasShared) = (.waiting(until: read.deadline), true)
@@ -193,7 +207,7 @@ extension ClusterRouter {
         _ crowd: Crowds.Entry, _ waits: Int, mayAsk: Bool
     ) -> SharedFetch? {
         let isLast = waits == SharedReads.waitLimit - 1
-        if let known = shared.fetches.last(where: { $0.hash == hash }),
+        if let known = responder.shared.fetches.last(where: { $0.hash == hash }),
             known.key.elementsEqual(key)
         {
             let isWorthWaiting = crowd.size != .small || crowd.getsCopies && known.copyNumber != nil
@@ -219,11 +233,11 @@ extension ClusterRouter {
     private mutating func begin(
         _ key: [UInt8], _ hash: KeyHash, member: Int, region: Int?, _ state: SharedFetch.State
     ) -> SharedFetch? {
-        guard shared.fetches.count < SharedReads.limit else { return nil }
-        shared.lastNumber += 1
+        guard responder.shared.fetches.count < SharedReads.limit else { return nil }
+        responder.shared.lastNumber += 1
         let fetch = SharedFetch(
-            shared.lastNumber, key: key, hash, member: member, region: region, state)
-        shared.fetches.append(fetch)
+            responder.shared.lastNumber, key: key, hash, member: member, region: region, state)
+        responder.shared.fetches.append(fetch)
         return fetch
     }
 
@@ -245,7 +259,7 @@ extension ClusterRouter {
         if fetch.isInPieces {
             open.pointee.note = open.pointee.note ?? NearNote()
             open.pointee.note?.piece = ReplyPiece(
-                start: fetch.pieces?.bytes.count ?? 0, count: shared.pieceBytes)
+                start: fetch.pieces?.bytes.count ?? 0, count: responder.shared.pieceBytes)
         }
         var command = PeerCommand(.gets, fetch.hash, .end)
         command.caller = .severalClients
@@ -266,14 +280,14 @@ extension ClusterRouter {
         guard let region = fetch.region,
             gate?.pointee.table.isOwner(fetch.member, of: fetch) == true
         else { return }
-        let bytes = shared.crowds.size(ofLarge: fetch.hash)
+        let bytes = responder.shared.crowds.size(ofLarge: fetch.hash)
         fetch.copyNumber = copies.askForCopy(
             for: fetch, in: region, isLarge: bytes != nil,
             awaitsChange: bytes != nil && fetch.attempts < SharedReads.attemptLimit, forwarder)
         // A value that has changed between its pieces is asked for whole.
         fetch.isInPieces =
             fetch.copyNumber != nil && bytes != nil && !fetch.wasInterrupted
-            && shared.fetches.count(where: \.isInPieces) < Pieces.limit
+            && responder.shared.fetches.count(where: \.isInPieces) < Pieces.limit
     }
 
     /// Handles the answer to a fetch's request; `grants` are those in the frame's note.
@@ -282,7 +296,8 @@ extension ClusterRouter {
         _ request: PendingRequest, _ frame: PeerFrame, _ text: UnsafeRawBufferPointer,
         grants: [NearGrant], from owner: NodeID, at heardAt: Instant
     ) {
-        guard let fetch = shared.fetches.first(where: { $0.number == request.slot }) else { return }
+        guard let fetch = responder.shared.fetches.first(where: { $0.number == request.slot })
+        else { return }
         guard frame.kind == .reply else {
             guard text.first == ServeGate.Refusal.changing.rawValue,
                 fetch.attempts < SharedReads.attemptLimit
@@ -290,12 +305,12 @@ extension ClusterRouter {
             copies.abandonCopy(of: fetch)
             return fetch.state = .due(now.instant + SharedReads.retryDelay)
         }
-        if fetch.isInPieces, text.count == shared.pieceBytes, let grant = grants.first,
+        if fetch.isInPieces, text.count == responder.shared.pieceBytes, let grant = grants.first,
             grant.kind == .value
         {
             fetch.pieces = Pieces(grant)
         }
-        guard let hasMore = fetch.pieces?.add(text, of: shared.pieceBytes) else {
+        guard let hasMore = fetch.pieces?.add(text, of: responder.shared.pieceBytes) else {
             return finish(fetch, with: text, grants, from: owner)
         }
         fetch.state = .due(now.instant)
@@ -324,36 +339,37 @@ extension ClusterRouter {
         fetch.reply = fetch.key.withUnsafeBytes {
             Snapshot(key: $0, value: item.value, loopCopies.budget)
         }.map { SharedReply(snapshot: $0, about: about, servesMetaGets: grant?.cas == item.cas) }
-        shared.crowds.noteValue(
+        responder.shared.crowds.noteValue(
             fetch.hash, bytes: item.value.count, readers: fetch.readers, isCopied: grant != nil,
             at: now.instant)
         end(fetch, hasFailed: fetch.reply == nil && grant == nil)
     }
 
     private mutating func end(_ fetch: SharedFetch, hasFailed: Bool) {
-        shared.fetches.removeAll { $0 === fetch }
+        responder.shared.fetches.removeAll { $0 === fetch }
         if hasFailed {
             copies.abandonCopy(of: fetch)
-            shared.crowds.noteAbsence(fetch.hash, at: now.instant)
+            responder.shared.crowds.noteAbsence(fetch.hash, at: now.instant)
         }
         for connection in responder.unpause(.fetch, where: { $0 == fetch.number }) where hasFailed {
-            responder.replies.connections.find(connection)?.pointee.fetchWait?.count =
+            responder.replies.connections.find(connection)?.pointee.keys.fetchWait?.count =
                 SharedReads.waitLimit
         }
-        for id in fetch.filledReads { fills.reads.makeReady(id, after: fetch) }
+        let roomEnd = host.now + SharedReads.roomWait
+        for id in fetch.filledReads { fills.reads.makeReady(id, after: fetch, roomEnd: roomEnd) }
     }
 
     /// Ends all fetches, because their members' indexes belong to the previous routing table.
     mutating func endFetches() {
-        for fetch in shared.fetches { end(fetch, hasFailed: true) }
+        for fetch in responder.shared.fetches { end(fetch, hasFailed: true) }
     }
 
     /// Records the large values in a reply, whose next reads may then share a fetch.
     @inline(never)
     func noteLargeValues(in reply: PeerReply, asked: KeyHash?) {
-        for (key, value) in reply.values where value.count >= shared.crowds.largeBytes {
+        for (key, value) in reply.values where value.count >= responder.shared.crowds.largeBytes {
             guard let hash = key.map({ KeyHash(of: $0.bytes) }) ?? asked else { continue }
-            shared.crowds.noteLarge(hash, bytes: value.count, at: now.instant)
+            responder.shared.crowds.noteLarge(hash, bytes: value.count, at: now.instant)
         }
     }
 
@@ -362,7 +378,7 @@ extension ClusterRouter {
     /// Sends the requests that are due, and ends the fetches that no reply will end.
     @inline(never)
     mutating func finishSharingTurn() {
-        for fetch in shared.fetches {
+        for fetch in responder.shared.fetches {
             switch fetch.state {
             case .sent: if isLost(fetch) { end(fetch, hasFailed: true) }
             case .due(let time):
@@ -386,7 +402,7 @@ extension ClusterRouter {
 
     /// The time by which the next turn must end, while there are fetches.
     var sharingDeadline: Instant {
-        shared.fetches.reduce(.distantFuture) { next, fetch in
+        responder.shared.fetches.reduce(.distantFuture) { next, fetch in
             guard case .sent = fetch.state else {
                 return min(next, now.instant + SharedReads.retryDelay)
             }

@@ -9,6 +9,11 @@ struct Crowds: ~Copyable {
     /// The size of a key's value, as far as it is known.
     enum Size { case unknown, small, large }
 
+    struct Reader {
+        var connection = ConnectionNumber.nobody
+        var turn = Instant.distantPast
+    }
+
     /// The recent reads of one key, and the outcome of its last fetch.
     struct Entry {
         fileprivate var hash = KeyHash(value: 0)
@@ -17,10 +22,8 @@ struct Crowds: ~Copyable {
         fileprivate var windowEnd = Instant.distantPast
         /// The time until which no read waits, because a fetch has missed or failed.
         fileprivate(set) var absenceEnd = Instant.distantPast
-        /// The clients of the last read and of the one before it.
-        fileprivate var readers: (last: UInt, previous: UInt) = (0, 0)
-        /// The region of the last reader's account, on a near node.
-        fileprivate(set) var region: Int?
+        /// The connection and the turn of the last read, and of the one before it.
+        fileprivate(set) var last = Reader(), previous = Reader()
         /// The reads in the current window.
         fileprivate(set) var reads: Int32 = 0
         fileprivate(set) var size = Size.unknown
@@ -32,7 +35,7 @@ struct Crowds: ~Copyable {
         fileprivate(set) var getsCopies = false
 
         /// True if the last two reads came from different connections.
-        var hasSeveralReaders: Bool { readers.last != readers.previous }
+        var hasSeveralReaders: Bool { last.connection != previous.connection }
     }
 
     /// The number of entries.
@@ -65,7 +68,9 @@ struct Crowds: ~Copyable {
     ///
     /// A read that is not its client's only command counts only if its value is large.
     @inline(__always)
-    func count(_ hash: KeyHash, of client: UInt, isAlone: Bool, at now: Instant) -> Bool {
+    func count(_ hash: KeyHash, of connection: ConnectionNumber, isAlone: Bool, at now: Instant)
+        -> Bool
+    {
         let entry = place(of: hash)
         guard entry.pointee.hash == hash else {
             if isAlone, entry.pointee.end <= now {
@@ -83,7 +88,8 @@ struct Crowds: ~Copyable {
             entry.pointee.reads = 0
         }
         entry.pointee.reads &+= 1
-        entry.pointee.readers = (client, entry.pointee.readers.last)
+        entry.pointee.previous = entry.pointee.last
+        entry.pointee.last = Reader(connection: connection, turn: now)
         return isLarge || entry.pointee.isCrowded || entry.pointee.reads == Self.examinedReads
     }
 
@@ -96,11 +102,6 @@ struct Crowds: ~Copyable {
     func isPopular(_ hash: KeyHash, at now: Instant) -> Bool {
         guard let entry = self[hash], entry.size == .large else { return false }
         return entry.isCrowded || entry.end > now + Self.largeMemory - Self.largeWindow
-    }
-
-    /// Records the region of a key's reader, which gets the copy after a fill.
-    func noteRegion(_ region: Int?, of hash: KeyHash) {
-        if place(of: hash).pointee.hash == hash { place(of: hash).pointee.region = region }
     }
 
     /// Makes a key's reads share their fetches for a while.

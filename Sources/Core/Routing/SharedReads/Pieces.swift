@@ -10,7 +10,7 @@ internal import Storage
 
 /// The part of a shared fetch's reply that has arrived.
 struct Pieces {
-    /// The size of a piece, which a link of 1 Gbit/s carries in 4 ms.
+    /// The size of a piece, which an owner never exceeds and a link of 1 Gbit/s carries in 4 ms.
     static let usualBytes = 512 << 10
     /// The most fetches of one loop that collect pieces; further values arrive whole.
     static let limit = 4

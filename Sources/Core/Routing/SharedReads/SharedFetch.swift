@@ -100,4 +100,6 @@ struct FetchWait {
     var count = 0
     /// The last of them, if the read had arrived before its request was sent.
     var fetch: SharedFetch?
+    /// The time until which its reply may wait for room, once it has begun to.
+    var roomEnd: Instant?
 }

@@ -6,7 +6,7 @@ extension WholeCluster {
     /// Gives the loops of some processes limits that a few commands reach.
     mutating func tightenLimits(of loop: ClusterLoop) {
         if delays.chance(permille: 400) {
-            loop.router.shrinkValues(large: 1, piece: Int(delays.within(8...40)))
+            loop.router.shrinkValues(large: 1, piece: Int(delays.within(6...40)))
         }
         guard delays.chance(permille: 300) else { return }
         loop.router.tightenLimits(

@@ -1,5 +1,5 @@
-// Reads that share a fetch. A read may get the value of any fetch that was executed after its client
-// had sent it, and `PromiseLedger` accepts no other.
+// Reads that share a fetch. A read may get the value of any fetch that was executed after its
+// client had sent it, and `PromiseLedger` accepts no other.
 
 import Coherence
 import Primitives
