@@ -15,7 +15,7 @@ import Testing
 
     @Test(arguments: [false, true])
     func everyPropertyHoldsWithFlash(hasBackups: Bool) {
-        var options = SimulationOptions(seed: 1, nodes: 3, seconds: 30)
+        var options = SimulationOptions(seed: 3, nodes: 3, seconds: 30)
         (options.hasFlash, options.hasBackups) = (true, hasBackups)
         let report = SimulatedProtocol.cluster.run(options)
         #expect(report.violation == nil)

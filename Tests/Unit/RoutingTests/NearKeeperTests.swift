@@ -283,6 +283,30 @@ import Testing
         #expect(try asked().note?.fetches.map(\.isHot) == [true])
     }
 
+    @Test(
+        "the pieces of a value count only while its key cannot have changed",
+        arguments: ["nothing", "an invalidation", "the lease's end"])
+    func fetchesPieces(event: String) throws {
+        bench.router.shrinkValues(large: 1, piece: 16)
+        bench.router.responder.shared.crowds.noteLarge(bench.hash(key), bytes: 1, at: bench.now)
+        let (bytes, hash, owner) = (Array(key.utf8), bench.hash(key), bench.place(1))
+        let begun = bench.router.ask(bytes, hash, member: owner, region: 0)
+        let fetch = try #require(begun)
+        let whole = "VALUE \(key) 5 1 9\r\na\r\nEND\r\n".utf8
+        try reply(to: try asked(), String(decoding: whole.prefix(16), as: UTF8.self))
+        let isUnsent = fetch.isUnsent(bench.router.forwarder.links)
+        #expect(!isUnsent, "a later read must not get this value")
+        bench.turn()
+        let second = try asked()
+        #expect(second.note?.piece == ReplyPiece(start: 16, count: 16) && copies == 0)
+        if event == "an invalidation" { _ = try invalidate() }
+        if event == "the lease's end" { bench.host.now = bench.now + .milliseconds(600) }
+        try reply(to: second, String(decoding: whole.dropFirst(16), as: UTF8.self))
+        let isWhole = event == "nothing"
+        #expect((fetch.reply != nil) == isWhole && fetch.wasInterrupted != isWhole)
+        #expect(copies == (isWhole ? 1 : 0))
+    }
+
     @Test("one frame asks for a limited number of copies")
     func limitsNote() throws {
         for number in 0..<2 * (NearNote.limit + 10) {
