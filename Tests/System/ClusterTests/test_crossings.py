@@ -1,6 +1,7 @@
 """A running cluster moves its keys to where hashing clients ask for them, and keeps its items."""
 
 import contextlib
+import shutil
 import zlib
 from collections.abc import Callable, Iterator
 
@@ -92,6 +93,8 @@ def test_items_outlive_crossings_after_a_failover(timing: Timing) -> None:
         cluster.nodes.pop().stop()
         cluster.weights.pop()
         cluster.nodes[0].verb("forget n4")
+        # A new machine takes the name later, and the forgotten one's data directory is banned.
+        shutil.rmtree(cluster.directory / "n4")
         kept = read(cluster.nodes[0], keys)
         assert len(keys) * 0.7 < len(kept) < len(keys) or timing.excuses_misses(cluster)
         store(cluster.nodes[0], [key for key in keys if key not in kept])
