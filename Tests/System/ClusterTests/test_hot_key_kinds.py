@@ -20,11 +20,12 @@ from blackbox.guests import write_secret
 from blackbox.near import NearNode
 from blackbox.network import NetworkNode
 from blackbox.pausing import pause, resume
+from blackbox.recommended import RecommendedCluster
 from blackbox.routes import PATIENCE_SECONDS, NearCaches, Route
 from blackbox.servers import Server
 from blackbox.waiting import wait_until
 from blackbox.wire import Connection
-from fill_tools import Site, new_prefix
+from fill_tools import SETTLE_SECONDS, Site, answered, delete, new_prefix
 
 MIB = 1 << 20
 #: Fits into a near node's shared memory.
@@ -193,6 +194,22 @@ def test_150_readers_at_once_all_get_a_megabyte(site: Site, style: Style, has_co
     check_replies(clients, style, value)
 
 
+def test_readers_of_a_deleted_large_key_wait_for_one_fill(site: Site) -> None:
+    key, writer = b"patient:" + new_prefix(), site.connect(1)
+    old, new = value_of(1, LARGE_BYTES), value_of(2, LARGE_BYTES)
+    store(writer, key, old)
+    copy_to_first_entry(site, key, old)
+    delete(writer, key)
+    clients = [site.connect() for _ in range(150)]
+    send_at_once(site.entries[0], clients, TEXT.request(key))
+    (filler,) = answered(clients, PATIENCE_SECONDS)
+    assert text_values(filler) == []
+    clients.remove(filler)
+    assert not answered(clients, SETTLE_SECONDS)
+    store(filler, key, new)
+    check_replies(clients, TEXT, new)
+
+
 # Values that are too large for shared memory
 
 
@@ -264,6 +281,27 @@ def test_the_copy_of_a_value_over_1_mib_is_hidden_from_other_accounts(
         for request in (b"get %b:all\r\n", b"gets %b:all\r\n", b"mg %b:all v\r\n"):
             assert shared_near_node(account).ask_line(request % other) == b"CLIENT_ERROR this user may not do that"
         assert shared_near_node(account).get(account + b":all") == values[account]
+
+
+def test_large_copies_keep_a_near_node_within_its_memory(recommended: type[RecommendedCluster]) -> None:
+    # The manual allows the rest of the process and the unread replies 16 MiB each.
+    memory_mib, shared_mib, further_mib = 32, 8, 32
+    values = {b"report:%d" % number: value_of(number, (2 + number % 3) * MIB) for number in range(18)}
+    with recommended(1, settings=["max-item-size = 8m"], memory=256) as cluster, ExitStack() as stack:
+        near = cluster.add_near_node("-m", str(memory_mib), "--near-memory", str(shared_mib))
+        clients = [stack.enter_context(near.connect()) for _ in range(4)]
+        for key, value in values.items():
+            store(clients[0], key, value)
+        sizes = []
+        for key, value in [*values.items()] * 2:
+            for _ in range(2):
+                send_at_once(near, clients, TEXT.request(key))
+                assert answered(clients, PATIENCE_SECONDS)
+                sizes.append(near.resident_bytes())
+                check_replies(clients, TEXT, value)
+                sizes.append(near.resident_bytes())
+        assert int(near.statistics("cluster")["cluster_copy_reads"]) > 0
+        assert max(sizes) <= (memory_mib + shared_mib + further_mib) * MIB
 
 
 # Short-lived items
