@@ -265,7 +265,6 @@ def read_often(node: Node) -> bool:
     return True
 
 
-@pytest.mark.xfail_near(reason="`kiln why` advises a near node to the clients of one", raises=AssertionError)
 def test_why_advises_a_near_node_only_to_clients_without_one(route: Route) -> None:
     """A hot page is cached for one second. Its only client reads it at the owner, or through a near node."""
     cache, key = route("trio"), b"page:sale"

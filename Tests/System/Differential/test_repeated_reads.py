@@ -45,7 +45,8 @@ def reply(node: Server, request: bytes) -> object:
 def prepare(cache: Cache, reference: Server, state: str) -> None:
     for node in (cache.nodes[2], reference):
         with node.connect() as connection:
-            connection.ask(b"delete k\r\n" + STATES[state] + b"mn\r\n", b"MN\r\n")
+            # After three deletes without a store, a miss is copied only when its lease runs out, maybe in minutes.
+            connection.ask(b"set k 0 0 1\r\n0\r\ndelete k\r\n" + STATES[state] + b"mn\r\n", b"MN\r\n")
     cache.warm(b"k")
 
 
