@@ -27,6 +27,12 @@ def client_class(package):
     return Client
 
 
+@pytest.fixture
+def trusted(client_class, monkeypatch):
+    """Makes clients take a scripted near node, which has no cluster, for one of their servers' cluster."""
+    monkeypatch.setattr(client_class, "_is_listed", lambda *_: True)
+
+
 @contextlib.contextmanager
 def paused(node):
     node.process.send_signal(signal.SIGSTOP)
@@ -139,6 +145,7 @@ def test_a_node_that_has_not_joined_is_bypassed(client_class, owner, tmp_path, c
         assert len(warnings_about(caplog, path)) == 1 and "still starting" in caplog.text
 
 
+@pytest.mark.usefixtures("trusted")
 def test_only_the_refused_writes_of_a_batch_go_to_another_server(client_class, clean_server, tmp_path):
     path = tmp_path / "near.sock"
     with scripted_node(path, lambda key: b"SERVER_ERROR no serve lease\r\n" if key == b"b" else b"STORED\r\n"):
@@ -147,6 +154,7 @@ def test_only_the_refused_writes_of_a_batch_go_to_another_server(client_class, c
 
 
 @pytest.mark.parametrize("reply", [b"", b"SERVER_ERROR outcome unknown\r\n"])
+@pytest.mark.usefixtures("trusted")
 def test_a_write_that_may_still_be_executed_is_not_repeated(client_class, clean_server, tmp_path, reply):
     path = tmp_path / "near.sock"
     with scripted_node(path, lambda _: reply) as keys:
@@ -154,6 +162,7 @@ def test_a_write_that_may_still_be_executed_is_not_repeated(client_class, clean_
     assert keys == [b"k"] and client_class(clean_server.address).get("k") is None
 
 
+@pytest.mark.usefixtures("trusted")
 def test_a_soft_answer_is_not_taken_for_a_stored_value(client_class, clean_server, tmp_path):
     path = tmp_path / "near.sock"
     with scripted_node(path, lambda key: b"NOT_STORED\r\n" if key == b"b" else b"STORED\r\n"):
